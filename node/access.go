@@ -9,8 +9,9 @@ import (
 )
 
 var (
-	_ apitypes.Audiences   = userAPI{}
-	_ apitypes.MailedFiles = userAPI{}
+	_ apitypes.Audiences    = userAPI{}
+	_ apitypes.MailedFiles  = userAPI{}
+	_ apitypes.SentMessages = userAPI{}
 )
 
 // Access reports who has access to a file or folder.

@@ -292,6 +292,11 @@ func TestGoldenLDAPRecords(t *testing.T) {
 		{"failures", provisioning.LDAPFailures{Count: 2, Last: noon, Pending: 1}},
 		{"user", provisioning.User{UserName: "ldap:1", Address: "ann@example.org", Aliases: []authz.Address{"li@example.org"}, Removed: true}},
 	})
+	checkGoldenRecords(t, "ldap-logins.hex", []namedRecord{
+		{"tested", provisioning.LDAPState{LoginTest: noon}},
+		{"versioned", provisioning.LDAPFailures{Count: 1, Last: noon, Server: "ldaps://dc", PasswordVersion: 7}},
+		{"named", provisioning.User{UserName: "ldap:1", Address: "ann@example.org", LogonNames: []string{"ann"}}},
+	})
 }
 
 func TestGoldenInvitationProgress(t *testing.T) {

@@ -127,6 +127,7 @@ func (n *Node) components() components.Set {
 		Retention:   n.retention,
 		Mailboxes:   n.mailboxes,
 		Links:       n.links,
+		LDAP:        n.ldap,
 		Library:     n.library,
 		Publisher:   n.publisher,
 		Fallback:    n.fallback,

@@ -4,9 +4,12 @@ import (
 	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/format/delta"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/internal/types/storetypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/gateway"
+	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/federation/relay"
 	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/store"
@@ -35,6 +38,9 @@ var (
 
 	_ gateway.Unlocker = (*library.Library)(nil)
 	_ gateway.Unlocker = (*relay.Library)(nil)
+
+	_ linktypes.AccessRequests = (*library.Library)(nil)
+	_ authtypes.LogonNames     = ldapsync.Service{}
 
 	_ delta.Skipper         = (*delta.Reader)(nil)
 	_ store.Scratch         = bufpool.ScratchBlock{}

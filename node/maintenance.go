@@ -75,6 +75,7 @@ func (m *maintenance) startMaintenance(context.Context) error {
 	c.Lifecycle.StartJob(m.resumer.Job())
 	c.Lifecycle.StartJob(m.resumer.Accounts.IndexJob())
 	c.Lifecycle.StartJob(m.ldap.Job())
+	c.Lifecycle.StartJob(m.ldap.TestJob())
 	c.Lifecycle.StartJob(m.notices.Job())
 	c.Lifecycle.StartJob(m.backups.Links.Mailboxes.TokenJob())
 	c.Lifecycle.Start("mailbox slimming", m.slimming.Run)

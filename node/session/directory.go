@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 )
 
 var errDirectoryPassword = errors.New("the directory manages this password")
@@ -32,4 +33,32 @@ func (auth *Authenticator) askDirectory(
 		return authz.ErrDisabled
 	}
 	return nil
+}
+
+// logonNames returns nil unless users may log in with a name.
+func (auth *Authenticator) logonNames() authtypes.LogonNames {
+	names, ok := auth.config.Directory.(authtypes.LogonNames)
+	if !ok {
+		return nil
+	}
+	err := auth.config.Ledger.View(func(tx authz.Reader) error {
+		ok = names.HasLogonNames(tx)
+		return nil
+	})
+	if err != nil || !ok {
+		return nil
+	}
+	return names
+}
+
+func (auth *Authenticator) addressForLogin(typed string) (address authz.Address, err error) {
+	names := auth.logonNames()
+	if names == nil {
+		return authz.ParseTypedAddress(typed)
+	}
+	err = auth.config.Ledger.View(func(tx authz.Reader) error {
+		address = names.AddressForLogin(tx, typed)
+		return nil
+	})
+	return address, err
 }

@@ -20,9 +20,10 @@ type loginView struct {
 	Problem string
 	Passkey *ceremonyView // nil if passkeys are unavailable
 
-	Providers []providerButton
-	MailTo    string // the address to which a reauthentication code can be sent, if any
-	CanReset  bool   // "Forgot password" is available
+	Providers   []providerButton
+	MailTo      string // the address to which a reauthentication code can be sent, if any
+	CanReset    bool   // "Forgot password" is available
+	AcceptsName bool   // a logon name works in place of the address
 }
 
 // showLogin shows the login form, or redirects a user who is already logged in. Its query parameters are:
@@ -50,6 +51,7 @@ func (pages *Pages) showLogin(w http.ResponseWriter, r *http.Request) {
 // sendLogin adds the available login methods to v and renders the login page.
 func (pages *Pages) sendLogin(w http.ResponseWriter, r *http.Request, status int, v loginView) {
 	v.Next = safeRedirectPath(cmp.Or(v.Next, pages.Home))
+	v.AcceptsName = pages.auth.logonNames() != nil
 	v.CanReset = pages.auth.config.RequestPasswordReset != nil && pages.auth.hasSystemSender()
 	if c, err := pages.auth.callerFromCookie(r); err == nil && v.Again {
 		v.MailTo = pages.auth.confirmationAddress(c.Account)

@@ -302,6 +302,7 @@ var errorMessages = []struct {
 }{
 	{authz.ErrDisabled, "login.error.disabled"},
 	{authtypes.ErrPasswordExpired, "login.error.password_expired"},
+	{authtypes.ErrLoginRestricted, "login.error.restricted"},
 	{authtypes.ErrDirectoryUnavailable, "login.error.directory_unavailable"},
 	{errDirectoryPassword, "account.password.managed"},
 	{authz.ErrProviderRequired, "login.error.requires_provider"},

@@ -38,7 +38,7 @@ type passwordRecord struct {
 // password all yield authz.ErrBadCredentials after about the same work. Only the correct password reveals
 // authz.ErrDisabled. A throttled attempt yields a *waitError. Only Config.Directory writes failures to the ledger.
 func (auth *Authenticator) verifyPassword(r *http.Request, typed, password string) (passwordRecord, error) {
-	address, err := authz.ParseTypedAddress(typed)
+	address, err := auth.addressForLogin(typed)
 	if err != nil {
 		return passwordRecord{}, fmt.Errorf("%w: %w", authz.ErrBadCredentials, err)
 	}

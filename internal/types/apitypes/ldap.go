@@ -34,6 +34,9 @@ type LDAPStatus struct {
 	Waiting   int       `json:"waiting"`   // removals that need a confirmation
 	Conflicts int       `json:"conflicts"` // changes that could not be made
 
+	Rejected bool             `json:"rejected,omitempty"` // the directory has rejected the service account
+	Tests    []LDAPServerTest `json:"tests,omitempty"`    // by the node that answers
+
 	Changes []LDAPChange `json:"changes,omitempty"` // only in response to an LDAPRequest
 }
 
@@ -43,4 +46,11 @@ type LDAPChange struct {
 	Action  string `json:"action"`
 	Name    string `json:"name"`              // a user's address, or a name
 	Problem string `json:"problem,omitempty"` // why the change is not made
+}
+
+// An LDAPServerTest says whether a node can check passwords with a server.
+type LDAPServerTest struct {
+	URL     string `json:"url"`
+	Problem string `json:"problem,omitempty"`
+	Hint    string `json:"hint,omitempty"`
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/compliance/retention"
 	"github.com/valise-mail/valise/node/internal/directory"
+	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/health/status"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -36,6 +37,7 @@ type Set struct {
 	Mailboxes   *mailbox.Mailboxes
 	Links       *links.Links
 	Library     *library.Library
+	LDAP        ldapsync.Service
 	Publisher   *publisher.Publisher
 	Fallback    *publisher.Fallback
 	LinkNotices *linknotices.Notifier

@@ -60,6 +60,17 @@ func TestImportedUsersAreInvitedInOneStep(t *testing.T) {
 	nodetest.WantEqual(t, "messages outside the group", len(c.inbox("outside@example.org")), 0)
 }
 
+func TestSystemSenderIsNotInvited(t *testing.T) {
+	t.Parallel()
+	const page = "/people/invite"
+	c := newCompany(t, nodetest.New(t), api.SettingsChange{})
+	nodetest.NewEmployee(t, c.node, "ann")
+	boss := nodetest.NewTab(t, c.node).LogInAsAdmin("boss@example.org")
+	boss.Open(page).Submit(page, "who", "all")
+	nodetest.Eventually(t, "the invitations", func() bool { return strings.Contains(boss.Open(page).Page, "Latest invitations") })
+	boss.Open(page).WantText("1 of 1 sent")
+}
+
 func TestNewUserRequestsTheirOwnInvitation(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t, nodetest.New(t), api.SettingsChange{})

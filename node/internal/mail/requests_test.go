@@ -9,9 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/linktoken"
+	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/links/library"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
@@ -190,4 +194,19 @@ func TestRequestReachesOwnerWhoIgnoredTheNotice(t *testing.T) {
 	c.askForAccess(link, patAddress)
 	c.grantLastRequest()
 	c.openWithCode(link, patAddress)
+}
+
+func TestInventedAddressesDoNotDisplaceARecipientsCode(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), protectInternal)
+	r := linktypes.Request{Token: must.Value[authz.Token](t)(linktoken.Of(c.sendFile(bobAddress)))}
+	stalled := library.New(c.node.Links, c.node.LinkNotices) // as with a slow mail server
+	for i := range library.CodeQueueSize + 1 {
+		must.Value[string](t)(stalled.AskCode(t.Context(), r, fmt.Sprintf("invented%d@example.org", i), "en"))
+	}
+	must.Value[string](t)(stalled.AskCode(t.Context(), r, bobAddress, "en"))
+	stalled.Start()
+	if mail := c.awaitMail(bobAddress, 1); !strings.Contains(mail, "Your code is") {
+		t.Errorf("got\n%s", mail)
+	}
 }

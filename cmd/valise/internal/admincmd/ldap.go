@@ -153,6 +153,11 @@ func (c *ldapCall) print(s apitypes.LDAPStatus) {
 		strings.Join(s.URLs, ", "), s.BindDN, s.BaseDN, cmp.Or(s.Group, "all users"))
 	fmt.Fprintf(c.Stdout, "Keep links:   %s\nFound:        %s, %s\nSynchronised: %s\n",
 		cli.YesOrNo(s.KeepLinks), output.Plural(s.Users, "active user"), output.Plural(s.Groups, "group"), synced)
+	for _, test := range s.Tests {
+		if test.Problem != "" {
+			fmt.Fprintf(c.Stdout, "On this node: %s\n", test.Problem)
+		}
+	}
 	if c.request.DryRun {
 		fmt.Fprintln(c.Stdout, "This was a preview. Nothing has been changed.")
 	}

@@ -45,7 +45,11 @@ func load(tx authz.Reader) (r Record, err error) {
 }
 
 // remaining returns the accounts that are still to be invited. It needs a read-only transaction.
-func (r Record) remaining(tx *replication.Tx) (ids []authz.AccountID, err error) {
+func (r Record) remaining(tx *replication.Tx, mailboxes *mailbox.Mailboxes) (ids []authz.AccountID, err error) {
+	systemSenders, err := mailboxes.SystemSenders(tx)
+	if err != nil {
+		return nil, err
+	}
 	for account, err := range authz.Accounts(tx) {
 		if err != nil {
 			return nil, err
@@ -54,8 +58,10 @@ func (r Record) remaining(tx *replication.Tx) (ids []authz.AccountID, err error)
 		if account.ID <= r.Last || account.ID == r.By || !account.CanLogIn() || !isSelected {
 			continue
 		}
-		for range authz.Mailboxes(tx, account.ID) {
-			ids = append(ids, account.ID)
+		for first := range authz.Mailboxes(tx, account.ID) {
+			if !slices.Contains(systemSenders, first.Address) {
+				ids = append(ids, account.ID)
+			}
 			break
 		}
 	}
@@ -103,7 +109,7 @@ func (a Admin) prepare(request apitypes.InviteUsersRequest) (Record, error) {
 			}
 			r.Group = drivetree.GroupRef(tx, request.Group)
 		}
-		ids, err := r.remaining(tx)
+		ids, err := r.remaining(tx, a.Service.Mailboxes)
 		if r.Total = len(ids); r.Total == 0 {
 			return cmp.Or(err, errkind.Invalidf("there is nobody to invite"))
 		}

@@ -54,7 +54,7 @@ func (s sender) yieldRemaining(ctx context.Context, yield func(notices.Notice, e
 	var ids []authz.AccountID
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		if r, err = load(tx); r.ID != "" {
-			ids, err = r.remaining(tx)
+			ids, err = r.remaining(tx, s.Service.Mailboxes)
 		}
 		return err
 	})

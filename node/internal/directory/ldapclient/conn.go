@@ -45,7 +45,7 @@ type Config struct {
 
 // A Conn is a connection to one server. It is not safe for concurrent use.
 type Conn struct {
-	BaseDN string
+	URL, BaseDN string
 
 	ldap              *ldap.Conn
 	stopWatching      func() bool
@@ -67,6 +67,17 @@ func Open(ctx context.Context, config Config) (*Conn, error) {
 		}
 	}
 	return nil, cmp.Or(errors.Join(failures...), errkind.Invalidf("no directory is connected"))
+}
+
+var errReached = errkind.Invalidf("the server was reached")
+
+// Reach is like Open, but stops after the TLS handshake, and so sends no password.
+func Reach(ctx context.Context, config Config) error {
+	config.GuardLogin = func(func() error) error { return errReached }
+	if _, err := Open(ctx, config); !errors.Is(err, errReached) {
+		return err
+	}
+	return nil
 }
 
 // ParseURL returns a server's URL with its port.
@@ -103,7 +114,7 @@ func open(ctx context.Context, config Config, server string) (*Conn, error) {
 		return nil, explainTLS(cmp.Or(connecting.Err(), err))
 	}
 	client.SetTimeout(requestTimeout)
-	c := &Conn{ldap: client, stopWatching: context.AfterFunc(ctx, func() { socket.Close() })}
+	c := &Conn{URL: server, ldap: client, stopWatching: context.AfterFunc(ctx, func() { socket.Close() })}
 	if err := c.logIn(config); err != nil {
 		c.Close()
 		return nil, cmp.Or(connecting.Err(), err)

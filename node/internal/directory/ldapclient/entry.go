@@ -36,6 +36,33 @@ func (e entry) fileTime(name string) time.Time {
 	return time.Unix(ticks/1e7-secondsUntil1970, 0)
 }
 
+// generalizedTime returns the zero time for a missing attribute. Minutes and seconds are optional (RFC 4517, section 3.3.13).
+func (e entry) generalizedTime(name string) time.Time {
+	for _, layout := range []string{"20060102150405Z0700", "200601021504Z0700", "2006010215Z0700"} {
+		if t, err := time.Parse(layout, e.value(name)); err == nil {
+			return t
+		}
+	}
+	return time.Time{}
+}
+
+// logonNames returns the names with which a user logs in to a computer, in lower case. Windows also accepts the short
+// name with the domain's DNS name.
+func (e entry) logonNames(domainDN string) (names []string) {
+	all := e.values("uid")
+	if name := e.value("sAMAccountName"); name != "" {
+		domain := strings.NewReplacer("dc=", "", ",", ".").Replace(strings.ToLower(domainDN))
+		all = append([]string{name, name + "@" + domain}, e.values("userPrincipalName")...)
+	}
+	const maxNames, maxLength = 10, 320
+	for _, name := range all {
+		if name = strings.ToLower(name); len(name) <= maxLength && len(names) < maxNames && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // id returns an identifier that survives renames and is never reused.
 func (e entry) id() (string, error) {
 	id := cmp.Or(hex.EncodeToString([]byte(e.value("objectGUID"))), e.value("entryUUID"))
@@ -47,7 +74,7 @@ func (e entry) id() (string, error) {
 
 var userAttributes = strings.Fields(`objectGUID entryUUID displayName cn uid mail proxyAddresses mailAlternateAddress
 	mailLocalAddress primaryGroupID gidNumber msExchRecipientTypeDetails userAccountControl accountExpires shadowExpire
-	pwdAccountLockedTime pwdEndTime nsAccountLock`)
+	pwdAccountLockedTime pwdEndTime nsAccountLock sAMAccountName userPrincipalName pwdChangedTime`)
 
 // addresses returns the main address first. Exchange marks it with "SMTP:", and aliases with "smtp:".
 func (e entry) addresses() []string {
@@ -65,18 +92,16 @@ func (e entry) addresses() []string {
 
 // isActive ignores a temporary lockout, since anyone can cause one.
 func (e entry) isActive(now time.Time) bool {
-	const accountDisabled, lockedPermanently = 0x2, "000001010000Z"
-	if e.number("userAccountControl")&accountDisabled != 0 || e.value("pwdAccountLockedTime") == lockedPermanently ||
+	const accountDisabled = 0x2
+	isLockedPermanently := strings.HasPrefix(e.value("pwdAccountLockedTime"), "00000101") // the year 0, at any precision
+	if e.number("userAccountControl")&accountDisabled != 0 || isLockedPermanently ||
 		strings.EqualFold(e.value("nsAccountLock"), "true") {
 		return false
 	}
 	if day := e.number("shadowExpire"); day > 0 && day <= now.Unix()/86400 {
 		return false
 	}
-	end, err := time.Parse("20060102150405Z0700", e.value("pwdEndTime"))
-	if err != nil {
-		end = e.fileTime("accountExpires")
-	}
+	end := cmp.Or(e.generalizedTime("pwdEndTime"), e.fileTime("accountExpires"))
 	return end.IsZero() || now.Before(end)
 }
 

@@ -19,6 +19,9 @@ type User struct {
 	ID, Name  string
 	Addresses []string // the main one first; not validated
 	IsActive  bool     // neither disabled nor expired
+
+	LogonNames []string
+	HasLogin   bool // the entry has a logon name, or a sign of a password
 }
 
 // A Group is a group's entry.
@@ -97,7 +100,11 @@ func (b *listingBuilder) addUser(e entry) error {
 		return err
 	}
 	i := len(b.Users)
-	b.Users = append(b.Users, User{ID: id, Name: cmp.Or(e.value("displayName"), e.value("cn")), Addresses: e.addresses(), IsActive: isActive})
+	names := e.logonNames(b.conn.domainDN)
+	b.Users = append(b.Users, User{
+		ID: id, Name: cmp.Or(e.value("displayName"), e.value("cn")), Addresses: e.addresses(), IsActive: isActive,
+		LogonNames: names, HasLogin: len(names) > 0 || e.value("pwdChangedTime") != "",
+	})
 	b.byDN[foldDN(e.DN)] = i
 	for _, uid := range e.values("uid") {
 		b.byUID[uid] = append(b.byUID[uid], i)

@@ -23,6 +23,10 @@ type Login struct {
 	Failures    int
 	LastFailure time.Time
 
+	Server          string // its URL
+	PasswordVersion int64  // grows with each new password; 0 if the server does not reveal that
+	IsReset         bool   // the password is newer than LastFailure
+
 	dn       string
 	isActive bool
 }
@@ -40,7 +44,7 @@ func (c *Conn) FindLogin(id string, now time.Time) (Login, error) {
 		filter = `objectGUID=\` + strings.ReplaceAll(fmt.Sprintf("% x", guid), " ", `\`)
 	}
 	var found []entry
-	attributes := slices.Concat(userAttributes, []string{"badPwdCount", "badPasswordTime", "msDS-ResultantPSO"})
+	attributes := slices.Concat(userAttributes, []string{"badPwdCount", "badPasswordTime", "msDS-ResultantPSO", "pwdLastSet"})
 	err := c.search("("+filter+")", attributes, func(e entry) error {
 		found = append(found, e)
 		return nil
@@ -56,7 +60,9 @@ func (c *Conn) FindLogin(id string, now time.Time) (Login, error) {
 	login := Login{
 		LockoutThreshold: assumedThreshold, LockoutWindow: assumedWindow,
 		Failures: int(user.number("badPwdCount")), LastFailure: user.fileTime("badPasswordTime"),
-		dn: user.DN, isActive: user.isActive(now),
+		Server: c.URL, PasswordVersion: max(user.number("pwdLastSet"), user.generalizedTime("pwdChangedTime").Unix()),
+		IsReset: user.number("badPwdCount") > 0 && user.number("pwdLastSet") > user.number("badPasswordTime"),
+		dn:      user.DN, isActive: user.isActive(now),
 	}
 	if c.isActiveDirectory {
 		err = c.readLockoutPolicy(&login, user.value("msDS-ResultantPSO"))
@@ -84,11 +90,18 @@ func (c *Conn) readLockoutPolicy(login *Login, policyDN string) error {
 }
 
 // CheckPassword makes one attempt, after which the connection can only be closed. It returns authz.ErrWrongSecret, or for a
-// correct password authz.ErrDisabled or authtypes.ErrPasswordExpired. Any other error leaves the outcome unknown.
+// correct password authz.ErrDisabled, authtypes.ErrPasswordExpired or authtypes.ErrLoginRestricted. Any other error leaves
+// the outcome unknown.
 func (c *Conn) CheckPassword(login Login, password string) error {
-	err := c.ldap.Bind(login.dn, password) // the library rejects an empty password, which would be an anonymous login
-	if err == nil && !login.isActive {
+	// The library rejects an empty password, which would be an anonymous login.
+	result, err := c.ldap.SimpleBind(&ldap.SimpleBindRequest{
+		Username: login.dn, Password: password, Controls: []ldap.Control{ldap.NewControlBeheraPasswordPolicy()},
+	})
+	switch {
+	case err == nil && !login.isActive:
 		return authz.ErrDisabled
+	case result != nil && mustChangePassword(result.Controls):
+		return authtypes.ErrPasswordExpired
 	}
 	if !ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.ErrorEmptyPassword) {
 		return err
@@ -96,10 +109,19 @@ func (c *Conn) CheckPassword(login Login, password string) error {
 	// Active Directory gives the reason only in the text.
 	_, code, _ := strings.Cut(err.Error(), ", data ")
 	switch code, _, _ = strings.Cut(code, ","); code {
+	case "530", "531": // the hours, or the workstation
+		return authtypes.ErrLoginRestricted
 	case "532", "773":
 		return authtypes.ErrPasswordExpired
 	case "533", "701":
 		return authz.ErrDisabled
 	}
 	return authz.ErrWrongSecret
+}
+
+// mustChangePassword reads the password policy control. A bind with a temporary password succeeds, and only the control
+// says that it is good for nothing but changing it (draft-behera-ldap-password-policy).
+func mustChangePassword(controls []ldap.Control) bool {
+	policy, ok := ldap.FindControl(controls, ldap.ControlTypeBeheraPasswordPolicy).(*ldap.ControlBeheraPasswordPolicy)
+	return ok && (policy.Error == ldap.BeheraPasswordExpired || policy.Error == ldap.BeheraChangeAfterReset)
 }

@@ -47,7 +47,8 @@ func (s Service) CheckPassword(ctx context.Context, id authz.AccountID, password
 		return wait, err
 	}
 	err = conn.CheckPassword(login, password)
-	if isCorrect := err == nil || errors.Is(err, authtypes.ErrPasswordExpired); isCorrect {
+	isCorrect := err == nil || errors.Is(err, authtypes.ErrPasswordExpired) || errors.Is(err, authtypes.ErrLoginRestricted)
+	if isCorrect {
 		return 0, cmp.Or(s.finishAttempt(ctx, id, isCorrect), err)
 	}
 	_ = s.finishAttempt(ctx, id, false) // the attempt stays counted either way
@@ -107,7 +108,7 @@ func (s Service) reserveAttempt(ctx context.Context, id authz.AccountID, login l
 		return 0, nil
 	}
 	limit := max(1, login.LockoutThreshold-1)
-	if limit > 2 && !isKnownBrowser { // someone else's guesses must not keep the user out
+	if limit > 2 && !isKnownBrowser && !login.IsReset { // someone else's guesses must not keep the user out
 		limit--
 	}
 	now, window, key := s.Cluster.Now(), login.LockoutWindow+clockMargin, provisioning.LDAPFailuresKey(id)
@@ -118,6 +119,16 @@ func (s Service) reserveAttempt(ctx context.Context, id authz.AccountID, login l
 		}
 		if hasPassed(window, failures.Last, now) {
 			failures.Count, failures.Pending = 0, 0
+		}
+		// After a reset, the server's own count applies. Servers do not share theirs, so it must have seen every attempt.
+		if login.PasswordVersion > failures.PasswordVersion && login.Server == failures.Server {
+			failures.Count = min(failures.Count, login.Failures+failures.Pending)
+		}
+		failures.PasswordVersion = max(failures.PasswordVersion, login.PasswordVersion)
+		if failures.Count == 0 {
+			failures.Server = login.Server
+		} else if failures.Server != login.Server {
+			failures.Server = ""
 		}
 		if login.Failures > failures.Count && !hasPassed(window, login.LastFailure, now) {
 			failures.Count, failures.Last = login.Failures, login.LastFailure

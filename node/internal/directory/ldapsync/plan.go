@@ -50,6 +50,7 @@ type plan struct {
 	users, groups             int // the active ones in the directory
 	usersBefore, groupsBefore int // the active ones in the ledger
 	waiting                   int
+	failure                   error // why the plan has only deactivations, if so
 }
 
 // A member is a user who can be in groups. The account of a new one is set when it is created.

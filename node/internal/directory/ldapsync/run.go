@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -25,7 +26,10 @@ const (
 	renewInterval = syncInterval / 3
 )
 
-var errNotDue = errkind.Invalidf("no synchronisation is due")
+var (
+	errNotDue  = errkind.Invalidf("no synchronisation is due")
+	errNoGroup = errkind.Invalidf("the admitted group is missing")
+)
 
 // Job synchronises on whichever node first finds it due, because the leader may be unable to reach the directory.
 func (s Service) Job() lifecycle.Job {
@@ -122,23 +126,35 @@ func (s Service) planAndApply(ctx context.Context, c connection, o runOptions) (
 		p.changes = slices.DeleteFunc(p.changes, func(c *change) bool { return c.absentID != "" && !absent[c.absentID] })
 	}
 	p.holdMassRemoval(o.confirmed)
-	return p, p.apply(ctx, s.NewProvisioner("LDAP", func(tx authz.Reader) error {
+	err = p.apply(ctx, s.NewProvisioner("LDAP", func(tx authz.Reader) error {
 		_, err := stateOfRun(tx, c.state.Run)
 		return err
 	}), o.progress)
+	if p.failure != nil && p.waiting > 0 {
+		p.failure = fmt.Errorf(`%w; %d users have left, and keep their access until you run "valise ldap --confirm %[2]d"`, p.failure, p.waiting)
+	}
+	return p, cmp.Or(err, p.failure)
 }
 
 func (s Service) readPlan(ctx context.Context, server provisioning.LDAPServer) (*plan, error) {
-	listing, err := s.list(ctx, &server)
-	if err != nil {
-		return nil, err
+	listing, listErr := s.list(ctx, &server)
+	switch {
+	case listErr == nil:
+		return s.newPlan(server, listing)
+	case !errors.Is(listErr, errNoGroup):
+		return nil, listErr
 	}
-	return s.newPlan(server, listing)
+	// Without the group, nobody can be admitted, but the listing still shows who has left.
+	server.GroupID = ""
+	p, err := s.newPlan(server, listing)
+	p.changes = slices.DeleteFunc(p.changes, func(c *change) bool { return c.Action != deactivate })
+	p.failure = listErr
+	return p, err
 }
 
 // list reads the directory, and completes the server's BaseDN and GroupID.
 func (s Service) list(ctx context.Context, server *provisioning.LDAPServer) (listing ldapclient.Listing, err error) {
-	conn, err := s.open(ctx, *server, func(logIn func() error) error { return logIn() })
+	conn, err := s.open(ctx, *server, unguarded)
 	if err != nil {
 		return listing, err
 	}
@@ -158,7 +174,7 @@ func (s Service) list(ctx context.Context, server *provisioning.LDAPServer) (lis
 		return g.ID != server.GroupID && (server.GroupID != "" || !g.IsNamed(server.Group))
 	})
 	if len(matches) != 1 {
-		return listing, errhint.Add(errkind.Invalidf("expected one group %q in %q, found %d", server.Group, server.BaseDN, len(matches)),
+		return listing, errhint.Add(errkind.Errorf(errNoGroup, "expected one group %q in %q, found %d", server.Group, server.BaseDN, len(matches)),
 			"set --group to the name or the DN of a group below --base-dn")
 	}
 	server.GroupID = matches[0].ID

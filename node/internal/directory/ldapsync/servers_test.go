@@ -94,6 +94,7 @@ include /etc/ldap/schema/inetorgperson.schema
 include /etc/ldap/schema/nis.schema
 modulepath /usr/lib/ldap
 moduleload back_mdb
+moduleload ppolicy
 TLSCertificateFile DIR/cert.pem
 TLSCertificateKeyFile DIR/key.pem
 security tls=1
@@ -106,8 +107,12 @@ directory DIR
 limits dn.exact=cn=valise,BASE size.prtotal=unlimited
 access to attrs=userPassword by anonymous auth
 access to * by users read
+overlay ppolicy
+ppolicy_default cn=policy,BASE
 `)), 0o600))
 	const start = "dn: BASE\nobjectClass: domain\n\n" +
+		"dn: cn=policy,BASE\nobjectClass: device\nobjectClass: pwdPolicy\npwdAttribute: userPassword\n" +
+		"pwdLockout: TRUE\npwdMaxFailure: 5\npwdMustChange: TRUE\npwdMaxAge: 7776000\n\n" +
 		"dn: cn=valise,BASE\nobjectClass: applicationProcess\nobjectClass: simpleSecurityObject\nuserPassword: PASSWORD\n\n"
 	s.run(expand(start+ldif), daemon.Program(t, "slapd", "slapadd"), "-q", "-f", "slapd.conf")
 	daemon.Serve(t, []string{addr}, daemon.Program(t, "slapd", "slapd"), "-d", "0", "-f", s.dir+"/slapd.conf", "-h", "ldap://"+addr)

@@ -32,16 +32,18 @@ const rejectionPause = time.Hour
 type Service struct {
 	directory.Service
 	guard *loginGuard
+	tests *serverTests
 }
 
 // New returns a node's only Service.
-func New(d directory.Service) Service { return Service{d, new(loginGuard)} }
+func New(d directory.Service) Service { return Service{d, new(loginGuard), new(serverTests)} }
 
 // Status describes the directory without contacting it.
 func (s Service) Status(context.Context) (status apitypes.LDAPStatus, err error) {
 	err = s.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		c, err := loadConnection(tx)
 		status = c.status()
+		status.Tests = s.tests.report(c.server)
 		return err
 	})
 	return status, err
@@ -65,7 +67,7 @@ func (c connection) status() apitypes.LDAPStatus {
 	return apitypes.LDAPStatus{
 		URLs: c.server.URLs, BindDN: c.server.BindDN, BaseDN: c.server.BaseDN, Group: c.server.Group, KeepLinks: c.settings.KeepLinks,
 		Synced: c.state.Synced, Error: c.state.Error, Users: c.state.Users, Groups: c.state.Groups,
-		Waiting: c.state.Waiting, Conflicts: c.state.Conflicts,
+		Waiting: c.state.Waiting, Conflicts: c.state.Conflicts, Rejected: !c.state.Rejected.IsZero(),
 	}
 }
 
@@ -92,15 +94,30 @@ func passwordContext(server provisioning.LDAPServer) []byte {
 }
 
 func (s Service) open(ctx context.Context, server provisioning.LDAPServer, guard func(logIn func() error) error) (*ldapclient.Conn, error) {
+	config, err := s.clientConfig(server)
+	if err != nil {
+		return nil, err
+	}
+	config.GuardLogin = guard
+	return ldapclient.Open(ctx, config)
+}
+
+func unguarded(logIn func() error) error { return logIn() }
+
+func (s Service) clientConfig(server provisioning.LDAPServer) (ldapclient.Config, error) {
 	password, err := s.Cluster.Keys.OpenUnder(keyring.Mail, server.Password.Epoch, passwordContext(server), server.Password.Box)
 	if err != nil {
-		return nil, errhint.Add(fmt.Errorf("decrypt the service account's password: %w", err), `run "valise ldap --password-file FILE"`)
+		err = errhint.Add(fmt.Errorf("decrypt the service account's password: %w", err), `run "valise ldap --password-file FILE"`)
 	}
-	return ldapclient.Open(ctx, ldapclient.Config{
+	return ldapclient.Config{
 		URLs: server.URLs, BindDN: server.BindDN, Password: string(password), BaseDN: server.BaseDN, CA: server.CA,
-		Dial:       s.Accounts.Config.Dial,
-		GuardLogin: guard,
-	})
+		Dial: s.Accounts.Config.Dial,
+	}, err
+}
+
+// printable returns the text of an error, which may quote a server.
+func printable(err error) string {
+	return textinput.Truncate(i18n.Printable(strings.ToValidUTF8(err.Error(), "?")), 1000)
 }
 
 var errSuperseded = errkind.Invalidf("a newer synchronisation has replaced this one")
@@ -128,7 +145,7 @@ func stateOfRun(tx authz.Reader, run string) (provisioning.LDAPState, error) {
 // recordFailure lets another node try at once, since it may be able to reach the server.
 func (s Service) recordFailure(ctx context.Context, run string, failure error) error {
 	return s.updateState(ctx, run, func(state *provisioning.LDAPState) {
-		state.Error, state.Renewed = textinput.Truncate(i18n.Printable(strings.ToValidUTF8(failure.Error(), "?")), 1000), time.Time{}
+		state.Error, state.Renewed = printable(failure), time.Time{}
 		if errors.Is(failure, ldapclient.ErrServiceLogin) {
 			state.Rejected = s.Cluster.Now()
 		}

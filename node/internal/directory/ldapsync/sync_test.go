@@ -125,6 +125,8 @@ func TestActiveDirectory(t *testing.T) {
 		s.wantSync("")
 	})
 
+	t.Run("logins", func(t *testing.T) { testWindowsLogins(t, dc) })
+
 	t.Run("guesses on two nodes lock no account", func(t *testing.T) {
 		berlin, paris, _ := nodetest.StartPair(t, nil)
 		sites := []site{{t, berlin}, {t, paris}}
@@ -284,6 +286,7 @@ func TestIncompleteListingsChangeNothing(t *testing.T) {
 		}
 	})
 	nodetest.WantEqual(t, "users", s.send(ldap.request).Users, 600)
+	s.awaitServerTests() // they must not count among the connections below
 	for hint, r := range map[string]apitypes.LDAPRequest{
 		"size.prtotal": {BindDN: "cn=user0," + base}, "--ca-file": {CA: new("")}, "--password-file": {Password: "wrong"},
 		"--base-dn": {BaseDN: "ou=none," + base}, "attribute mail": {BaseDN: "cn=valise," + base}, "--group": {Group: new("absent")},
@@ -309,7 +312,7 @@ func TestIncompleteListingsChangeNothing(t *testing.T) {
 	s.send(apitypes.LDAPRequest{Confirm: 70})
 	nodetest.WantEqual(t, "after the confirmation", s.account("user0").Status, "disabled")
 
-	ldap.apply(replace("cn=valise,BASE", "userPassword", "changed"))
+	ldap.apply(replace("cn=valise,BASE", "userPassword", "changed") + replace("cn=valise,BASE", "pwdReset"))
 	dials.Store(0)
 	for range 3 {
 		s.logIn("user100", password).WantText("directory is unavailable")
@@ -329,7 +332,7 @@ func TestRestoreKeepsTheDirectoryAndItsLeavers(t *testing.T) {
 	nodetest.NewEmployee(t, f.Node, "bob")
 	f.Backup()
 	s.send(ldap.request)
-	ldap.apply(remove("cn=bob,BASE") + replace("cn=valise,BASE", "userPassword", "changed"))
+	ldap.apply(remove("cn=bob,BASE") + replace("cn=valise,BASE", "userPassword", "changed") + replace("cn=valise,BASE", "pwdReset"))
 	s.send(apitypes.LDAPRequest{Password: "changed"})
 	ldap.apply(replace("cn=ann,BASE", "mail", "li@example.org")) // while the cluster is down
 	f.EachRestore(func(restored *nodetest.Node) {

@@ -22,15 +22,16 @@ const (
 
 // An entry is a user of the directory, with valid addresses.
 type entry struct {
-	index    int // in the listing
-	id, name string
-	address  authz.Address // may be empty
-	aliases  []authz.Address
-	isActive bool
+	index      int // in the listing
+	id, name   string
+	address    authz.Address // may be empty
+	aliases    []authz.Address
+	isActive   bool
+	logonNames []string
 }
 
 func entryOf(index int, u ldapclient.User) entry {
-	e := entry{index: index, id: provisioning.LDAPPrefix + u.ID, name: shortName(u.Name), isActive: u.IsActive}
+	e := entry{index: index, id: provisioning.LDAPPrefix + u.ID, name: shortName(u.Name), isActive: u.IsActive, logonNames: u.LogonNames}
 	for i, text := range u.Addresses {
 		switch address, err := authz.ParseTypedAddress(text); {
 		case err != nil:
@@ -56,6 +57,7 @@ func (e entry) change() directory.UserChange {
 		u.DisplayName = e.name
 		u.Email, u.Aliases = string(e.address), e.aliases
 		u.Removed = false
+		u.LogonNames = e.logonNames
 	}}
 }
 
@@ -85,7 +87,7 @@ type userPlanner struct {
 
 func (p *plan) addUsers(tx *replication.Tx, listing ldapclient.Listing, groupID string) error {
 	planner := userPlanner{plan: p, tx: tx, asMain: map[authz.Address]int{}, asAlias: map[authz.Address]int{}}
-	entries, unmatched := admittedEntries(listing, groupID), map[string]*entry{}
+	entries, unmatched := planner.withoutContacts(listing, admittedEntries(listing, groupID)), map[string]*entry{}
 	for i, e := range entries {
 		unmatched[e.id] = &entries[i]
 		if e.isActive && e.address != "" {
@@ -121,6 +123,21 @@ func (p *plan) addUsers(tx *replication.Tx, listing ldapclient.Listing, groupID 
 		}
 	}
 	return nil
+}
+
+// withoutContacts drops the entries of an address book. OpenLDAP gives them the same class as users and hides passwords,
+// so they are recognised by lacking the logon name that others have. An entry that has an account stays a user.
+func (p userPlanner) withoutContacts(listing ldapclient.Listing, entries []entry) []entry {
+	if !slices.ContainsFunc(entries, func(e entry) bool { return len(e.logonNames) > 0 && e.address != "" }) {
+		return entries
+	}
+	return slices.DeleteFunc(entries, func(e entry) bool {
+		isContact := e.isActive && !listing.Users[e.index].HasLogin && len(provisioning.UsersByExternalID(p.tx, e.id)) == 0
+		if isContact {
+			p.add(skip, cmp.Or(string(e.address), e.name), nil).Problem = "treated as a contact, because the entry has no uid"
+		}
+		return isContact
+	})
 }
 
 func (p userPlanner) addUpdate(action string, u directory.User, change directory.UserChange) *change {
@@ -176,7 +193,8 @@ func (p userPlanner) addKnown(u directory.User, e entry) error {
 		p.addUpdate(reactivate, u, e.change())
 	case u.ExternalID != e.id:
 		p.addUpdate(adopt, u, e.change())
-	case gainsAlias || u.Removed || u.DisplayName != e.name || u.Address != e.address || !slices.Equal(u.Aliases, e.aliases):
+	case gainsAlias || u.Removed || u.DisplayName != e.name || u.Address != e.address || !slices.Equal(u.Aliases, e.aliases),
+		!slices.Equal(u.LogonNames, e.logonNames):
 		p.addUpdate(update, u, e.change())
 	}
 	return err

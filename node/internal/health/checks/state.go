@@ -137,7 +137,7 @@ func (s State) Evaluate() []apitypes.Finding {
 	findings = append(findings, s.mailArchive()...)
 	findings = append(findings, s.Slimming...)
 	if len(s.LDAP.URLs) > 0 {
-		findings = append(findings, s.directory())
+		findings = append(findings, s.directory()...)
 	}
 	if s.Previews != nil {
 		findings = append(findings, s.Previews.finding())

@@ -21,7 +21,7 @@ func TestUsageIsCountedOnceAfterAnUnknownOutcome(t *testing.T) {
 	db := ledgertest.Open(t)
 	l := New(&links.Links{Cluster: &cluster.Cluster{
 		Ledger: db, Identity: &keyring.Identity{ID: "node"}, Log: slog.New(slog.DiscardHandler), MachineClock: time.Now,
-	}})
+	}}, nil)
 	grant := authz.GrantID{1}
 	must.OK(t, db.Update(t.Context(), func(tx *replication.Tx) error {
 		records.Put(tx, authz.GrantKey(grant), authz.Grant{Unknown: authz.Unknown{Version: 1}, ID: grant})

@@ -65,6 +65,8 @@ type LDAPState struct {
 	Conflicts int    `cbor:"7,keyasint,omitempty"`
 	Users     int    `cbor:"8,keyasint,omitempty"`
 	Groups    int    `cbor:"9,keyasint,omitempty"`
+
+	LoginTest time.Time `cbor:"10,keyasint,omitzero"` // the start of a node's test that is running or was rejected
 	replication.Unknown
 }
 
@@ -79,6 +81,9 @@ type LDAPFailures struct {
 	Count   int       `cbor:"1,keyasint"`
 	Last    time.Time `cbor:"2,keyasint"`
 	Pending int       `cbor:"3,keyasint,omitempty"` // those in Count that have no answer yet
+
+	Server          string `cbor:"4,keyasint,omitempty"` // the URL that got all of them, if there is one
+	PasswordVersion int64  `cbor:"5,keyasint,omitempty"` // at the last one
 	replication.Unknown
 }
 

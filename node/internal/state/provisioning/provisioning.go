@@ -12,6 +12,7 @@ package provisioning
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
@@ -56,6 +57,8 @@ type User struct {
 	// Aliases and Removed are used only with LDAP. Removed means that the directory has stopped listing the user.
 	Aliases []authz.Address `cbor:"9,keyasint,omitempty"`
 	Removed bool            `cbor:"10,keyasint,omitempty"`
+	// LogonNames, also from LDAP, are in lower case. They can pass to another person, so they identify nobody.
+	LogonNames []string `cbor:"11,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -68,10 +71,24 @@ func indexPrefix(prefix, value string) []byte {
 }
 
 func (u User) indexKeys(id authz.AccountID) [][]byte {
-	return [][]byte{
+	keys := [][]byte{
 		append(indexPrefix(userNamePrefix, u.UserName), id...),
 		append(indexPrefix(externalIDPrefix, u.ExternalID), id...),
 	}
+	for _, name := range u.LogonNames {
+		keys = append(keys, append(logonNameIndex(name), id...))
+	}
+	return keys
+}
+
+func logonNameIndex(name string) []byte { return indexPrefix(userNamePrefix, "\x00logon "+name) }
+
+// UsersByLogonName returns the accounts that have a name among their LogonNames.
+func UsersByLogonName(tx authz.Reader, name string) []authz.AccountID {
+	return slices.DeleteFunc(accountsUnder(tx, logonNameIndex(name)), func(id authz.AccountID) bool {
+		u, err := LoadUser(tx, id) // release 0.4.0 deletes a user without these index entries
+		return err != nil || !slices.Contains(u.LogonNames, name)
+	})
 }
 
 // LoadUser returns an account's attributes, or authz.ErrNotFound.
