@@ -34,6 +34,7 @@ var outsideRestoreModel = map[string]string{
 		admin.TestDomain admin.SystemSender
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.Content
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Look
+		user.DescribeLinks user.SentMessages
 		admin.Overview admin.SiteConnections
 		user.Message user.MyShared user.Preview user.Search user.Searchability user.Senders user.UploadState admin.SearchLinks
 		admin.SendInvitation user.Colleagues user.Favourites user.FileMembers user.FolderActivity
@@ -54,6 +55,7 @@ var outsideRestoreModel = map[string]string{
 	"runs the same code as an operation that the model covers": `
 		admin.AddInvitedAccount user.Delete user.Put user.Revoke user.Share user.ShareForMessage user.UpdateMessage
 		user.StoreBatch`,
+	"is covered by the sharing model, which also restores": `user.ReplaceAttachment`,
 	"saves the list of recipients who get attachments, a preference that grants no access": `
 		authz.PutAccount`,
 	"the tests of the audit log restore it": `

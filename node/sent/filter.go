@@ -75,7 +75,9 @@ func (f filter) matches(m *message, status string) bool {
 		fields := []string{m.Subject, status}
 		for _, l := range m.Links {
 			for _, file := range l.Files {
-				fields = append(fields, file.Name)
+				if !file.Revoked || f.IncludeInactive {
+					fields = append(fields, file.Name)
+				}
 			}
 		}
 		for _, address := range f.recipients(m) {

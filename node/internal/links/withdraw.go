@@ -154,6 +154,10 @@ func selectFiles(g *authz.Grant, idOrName string) ([]authz.GrantFile, error) {
 		id = f.File
 	}
 	if id == "" {
+		if slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return string(f.File) == idOrName || f.Name == idOrName }) {
+			return nil, errhint.Add(errkind.Invalidf("%q has already been replaced", idOrName),
+				`"valise sent --details" shows whether it was downloaded`)
+		}
 		return nil, errhint.Add(errkind.Invalidf("the link has no file %q", idOrName),
 			"give the file's ID, or the name that the recipients see")
 	}

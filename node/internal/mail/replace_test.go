@@ -27,6 +27,10 @@ func (c *company) mustReplace(by nodetest.Employee, link, with string) apitypes.
 	return must.Value[apitypes.ReplacementResult](c.T)(c.replace(by, link, with))
 }
 
+func countLost(t *testing.T, n *nodetest.Node) int {
+	return len(must.Value[api.LinksResponse](t)(n.Admin().Links(t.Context(), api.LinksRequest{Account: annAddress})).Lost)
+}
+
 func wantStatus(t *testing.T, link string, want int) {
 	t.Helper()
 	status, _, _ := nodetest.HTTPGet(t, link, "*/*")
@@ -69,9 +73,18 @@ func TestReplacementTakesTheWrongFileFromEveryRoute(t *testing.T) {
 		t.Error("a running download of the wrong file continues")
 	}
 	nodetest.WantServed(t, intended, margins)
+	again := apitypes.Replacement{File: "margins.pdf", With: result.File}
+	_, err := links.UserService{Core: c.node.Links}.ReplaceAttachment(t.Context(), ann.Caller(), link, again)
+	if err == nil || !strings.Contains(err.Error(), "already been replaced") {
+		t.Errorf("repeating the request: got %v", err)
+	}
+	if found := nodetest.AcceptInvitation(t, c.node, annAddress).Open("/links?find=margins"); strings.Contains(found.Page, patAddress) {
+		t.Error("revoking all messages with the wrong file would also revoke the corrected one")
+	}
 
 	f.EachRestore(func(n *nodetest.Node) {
 		wantStatus(t, "http://"+n.Addrs.Files+page.Location.Path, http.StatusForbidden)
+		nodetest.WantEqual(t, "messages to send again", countLost(t, n), 1)
 	})
 }
 
@@ -95,7 +108,10 @@ func TestReplacementSurvivesLaterChanges(t *testing.T) {
 
 	f.Backup()
 	path := must.Value[*url.URL](t)(url.Parse(link)).Path
-	f.EachRestore(func(n *nodetest.Node) { nodetest.WantServed(t, "http://"+n.Addrs.Files+path, prices) })
+	f.EachRestore(func(n *nodetest.Node) {
+		nodetest.WantServed(t, "http://"+n.Addrs.Files+path, prices)
+		nodetest.WantEqual(t, "messages to send again", countLost(t, n), 0)
+	})
 }
 
 func TestReplacementEndsForwardsAndKeepsTheAudience(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/emersion/go-smtp"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -208,5 +210,41 @@ func TestInventedAddressesDoNotDisplaceARecipientsCode(t *testing.T) {
 	stalled.Start()
 	if mail := c.awaitMail(bobAddress, 1); !strings.Contains(mail, "Your code is") {
 		t.Errorf("got\n%s", mail)
+	}
+}
+
+func TestRequestSurvivesAMailOutage(t *testing.T) {
+	t.Parallel()
+	n, advance := nodetest.NewWithClock(t)
+	c := newCompany(t, n, protectInternal)
+	link := c.sendFile(bobAddress)
+	form := c.askForCode(link, patAddress)
+	code := regexp.MustCompile(`    \d{6}`).FindString(c.awaitMail(patAddress, 0))
+	c.server.Reject(func(_, _ string) error {
+		return &smtp.SMTPError{Code: 451, EnhancedCode: smtp.EnhancedCode{4, 3, 0}, Message: "down"}
+	})
+	form.Submit("?", "code", code).WantText("Request sent")
+	c.askForCode(link, quinnAddress).WantText("could not be sent")
+
+	c.server.Reject(nil)
+	advance(2 * time.Minute)
+	c.awaitMail(annAddress, 0)
+	c.grantLastRequest()
+}
+
+func TestMailToCustomersDoesNotRevealTheUserBehindASharedAddress(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), requireVerification)
+	ann := nodetest.NewEmployee(t, c.node, "ann")
+	must.OK(t, c.node.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(annAddress, c.server.Addr)))
+	message := ann.PrepareMail("margins.pdf", margins)
+	message.Sending.SentAs = sharedAddress
+	message.Terms.To = []authz.Address{quinnAddress}
+	link := ann.Send(message)
+	c.askForAccess(link, patAddress)
+	c.grantLastRequest()
+	c.openWithCode(link, patAddress)
+	if mails := strings.Join(c.inbox(patAddress), ""); strings.Contains(mails, annAddress) {
+		t.Errorf("got\n%s", mails)
 	}
 }

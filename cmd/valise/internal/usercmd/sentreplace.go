@@ -31,7 +31,7 @@ func (c *call) replaceAttachment(ctx context.Context) error {
 	}
 	ids, err := c.filesToSend(ctx, client)
 	if err != nil {
-		return err
+		return fmt.Errorf("the recipients can still open the wrong file: %w", err)
 	}
 	if len(ids) != 1 {
 		return c.UsageError("the pattern must match exactly one file")

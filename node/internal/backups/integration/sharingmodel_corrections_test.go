@@ -62,7 +62,7 @@ func (s *sharingModel) requestAccess() {
 	}
 	tab = tab.Submit("?", "address", guest)
 	tab.Submit("?", "code", s.findInMail("To: <"+guest, `    \d{6}`)).WantText("Request sent")
-	page := nodetest.NewTab(s.T, s.Node).Open(s.findInMail(guest+" asks", `http://\S+`))
+	page := nodetest.NewTab(s.T, s.Node).Open(s.findInMail(guest+" is requesting", `http://\S+`))
 	page.Submit(page.Location.Path).WantText("now opens for")
 
 	granted := s.findInMail("To: <"+guest, linkURL.String())

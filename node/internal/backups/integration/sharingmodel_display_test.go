@@ -147,7 +147,8 @@ func (s *sharingModel) checkMarks(u *worldUser, folder *worldEntry) {
 		}
 		want := apitypes.Outsiders{Omitted: listed.Outsiders.Omitted}
 		for _, f := range s.linkedEntries() {
-			forOutsiders := slices.ContainsFunc(customers, func(a string) bool { return f.link.admits(visitor{f.link.password, a}) })
+			forOutsiders := f.source != nil ||
+				slices.ContainsFunc(customers, func(a string) bool { return f.link.admits(visitor{f.link.password, a}) })
 			want.Read = want.Read || forOutsiders && s.isShownFor(f, e)
 			want.Upload = want.Upload || forOutsiders && s.isRequestFor(f, e)
 			want.ColleaguesOnly = !want.Read && (want.ColleaguesOnly || s.isShownFor(f, e))

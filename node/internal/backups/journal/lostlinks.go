@@ -87,12 +87,16 @@ func (c *changes) noteLink(tx *replication.Tx, e Entry) (isLinkLine bool, err er
 		}
 		return isLinkLine, nil
 	}
-	if !c.newerThanBackup(e) || !c.lostGrant(tx, id) {
+	if !c.newerThanBackup(e) {
 		return true, nil
 	}
 	var sent lostlinks.Sent
 	if err := replication.Unmarshal(e.Setting.Value, &sent); err != nil {
 		return true, fmt.Errorf("%s: %w", e.Setting.Name, err)
+	}
+	if isLost := c.lostGrant(tx, id) || c.awaitingJournal && sent.HasLostReplacement(tx, id); !isLost {
+		delete(c.missing.working, id)
+		return true, nil
 	}
 	if c.missing.working == nil {
 		c.missing.working = map[authz.GrantID]lostlinks.Sent{}

@@ -144,6 +144,9 @@ func (l *Library) mailCode(ctx context.Context, req CodeRequest) (err error) {
 			_, err := linkstate.Served(tx, &landing.Grant, f)
 			return err != nil
 		})
+		if sent, err := authz.LoadSending(tx, landing.Grant.Sending); err == nil && sent.SentAs != "" {
+			landing.Sender = l.Core.Mailboxes.PreferSystemSender(tx, landing.Sender)
+		}
 		author, err = links.AuthorOf(tx, &landing.Grant)
 		return err
 	})

@@ -60,7 +60,12 @@ func (l *Library) SendVisitorCode(ctx context.Context, r linktypes.Request, to a
 		To: to, Organisation: l.Core.Mailboxes.OrganisationName(), Lang: lang, At: c.Now(), Host: l.Core.Mailboxes.Config.Hostname,
 	}
 	rand.Read(mail.ID[:])
+	var sender authz.Address
 	err = c.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		sender = l.Core.Mailboxes.PreferSystemSender(tx, g.Sender)
+		if l.Core.Mailboxes.CannotSend(tx, g.Account, sender) {
+			return linktypes.ErrNoMail
+		}
 		allowed, err := authz.RequestVisitorCode(tx, g.ID, to, mail.ID, mail.At)
 		if err != nil || !allowed {
 			const day = 24 * time.Hour
@@ -79,7 +84,7 @@ func (l *Library) SendVisitorCode(ctx context.Context, r linktypes.Request, to a
 
 	// The mail server's reply would reveal which of the organisation's addresses exist, so the visitor does not wait for it.
 	send := func(ctx context.Context) error {
-		return l.Core.Mailboxes.SendVisitorCode(ctx, g.Account, g.Sender, mail)
+		return l.Core.Mailboxes.SendVisitorCode(ctx, g.Account, sender, mail)
 	}
 	if !l.otherCodes.offer(send) {
 		return "", fmt.Errorf("%w: too many codes are waiting", linktypes.ErrNoMail)

@@ -46,13 +46,15 @@ type Decision struct {
 
 // A Choice is one link of a Decision.
 type Choice struct {
-	ID          string
-	Files       []string
-	People      []authz.Address
-	Subject     string // of its message, if the user owns the link
-	Expired     bool
-	Until       time.Time // when the new access would expire, if Expired
-	HasPassword bool
+	ID           string
+	Files        []string
+	People       []authz.Address
+	Subject      string        // of its message, if the user owns the link
+	Owner        authz.Address // otherwise
+	WasRecipient bool          // the message went to the person who is requesting access
+	Expired      bool
+	Until        time.Time // when the new access would expire, if Expired
+	HasPassword  bool
 
 	grant authz.GrantID
 }
@@ -134,7 +136,11 @@ func (s *Notifier) addChoice(tx *replication.Tx, d *Decision, link questionLink,
 	}
 	if g.Account == d.Account {
 		c.Subject = i18n.Printable(s.Core.SubjectOf(tx, g.Sending))
+	} else {
+		c.Owner = g.Sender
 	}
+	c.WasRecipient = d.IsRequest && len(people) == 1 && slices.Contains(links.SentTo(tx, &g), people[0]) &&
+		authz.SentToCurrentOwner(tx, people[0], g.Created)
 	if !d.IsRequest && !c.Expired {
 		people = newPeople(tx, &g, people)
 	}

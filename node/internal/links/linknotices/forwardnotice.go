@@ -62,8 +62,9 @@ func (s *Notifier) sendForwardNotice(ctx context.Context, first authz.GrantID, n
 			}
 			mail.Account = g.ForwardedBy
 			mail.To = to[i]
-			if sent, err := authz.LoadSending(tx, g.Sending); err == nil && g.ForwardedBy == g.Account {
-				sender = cmp.Or(sent.SentAs, sender)
+			if sent, err := authz.LoadSending(tx, g.Sending); err == nil && g.ForwardedBy == g.Account && sent.SentAs != "" {
+				sender = sent.SentAs
+				mail.Sender = s.Core.Mailboxes.PreferSystemSender(tx, n.Forwarder)
 			}
 			hasPassword = hasPassword || g.Password != ""
 			var names []string

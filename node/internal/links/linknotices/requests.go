@@ -28,7 +28,7 @@ func (s *Notifier) AcceptsRequests(tx *replication.Tx, g *authz.Grant) bool {
 	}
 	owner, err := authz.LoadAccount(tx, g.Account)
 	address := currentAddress(tx, g.Account, g.Sender)
-	if err != nil || !owner.CanLogIn() || address == "" || s.Core.Mailboxes.CannotSend(tx, g.Account, address) {
+	if err != nil || !owner.CanLogIn() || address == "" || !s.Core.Mailboxes.HasRoute(tx, g.Account, address) {
 		return false
 	}
 	_, _, err = s.forwardSharing(tx, g, &question{Account: g.Account, Address: address})

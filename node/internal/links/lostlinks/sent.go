@@ -1,6 +1,7 @@
 package lostlinks
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"errors"
@@ -30,18 +31,19 @@ const (
 // Sent describes a link well enough for its sender to find the message. It has no subject, file name or address, because
 // it is also written to the revocation journal, from which nothing can be erased.
 type Sent struct {
-	Account    authz.AccountID `cbor:"1,keyasint"`
-	Sender     addressDigest   `cbor:"2,keyasint"`
-	Sending    authz.SendingID `cbor:"3,keyasint"`
-	Created    time.Time       `cbor:"4,keyasint"`
-	Expires    time.Time       `cbor:"5,keyasint,omitzero"`
-	MessageID  string          `cbor:"6,keyasint,omitempty"`
-	Incoming   bool            `cbor:"7,keyasint,omitempty"`
-	To         [][]byte        `cbor:"8,keyasint,omitempty"` // the first of authz.Sending.To
-	Recipients int             `cbor:"9,keyasint,omitempty"`
-	Files      []authz.FileID  `cbor:"10,keyasint"` // the first of those that are not revoked
-	FileCount  int             `cbor:"11,keyasint"`
-	Recorded   time.Time       `cbor:"12,keyasint,omitzero"` // only in the ledger
+	Account     authz.AccountID `cbor:"1,keyasint"`
+	Sender      addressDigest   `cbor:"2,keyasint"`
+	Sending     authz.SendingID `cbor:"3,keyasint"`
+	Created     time.Time       `cbor:"4,keyasint"`
+	Expires     time.Time       `cbor:"5,keyasint,omitzero"`
+	MessageID   string          `cbor:"6,keyasint,omitempty"`
+	Incoming    bool            `cbor:"7,keyasint,omitempty"`
+	To          [][]byte        `cbor:"8,keyasint,omitempty"` // the first of authz.Sending.To
+	Recipients  int             `cbor:"9,keyasint,omitempty"`
+	Files       []authz.FileID  `cbor:"10,keyasint"` // the first of those that are not revoked
+	FileCount   int             `cbor:"11,keyasint"`
+	Recorded    time.Time       `cbor:"12,keyasint,omitzero"`  // only in the ledger
+	Replacement []byte          `cbor:"13,keyasint,omitempty"` // identifies the latest replacement of a file, if any
 	replication.Unknown
 }
 
@@ -82,10 +84,27 @@ func SentOf(tx authz.Reader, g *authz.Grant) (Sent, error) {
 	}
 	for _, f := range linkstate.RemainingFiles(g) {
 		s.Files = append(s.Files, f.File)
+		if linkstate.IsReplacement(f) {
+			s.Replacement = replacementID(f)
+		}
 	}
 	s.FileCount = len(s.Files)
 	s.Files = s.Files[:min(s.FileCount, maxListed)]
 	return s, nil
+}
+
+func replacementID(f authz.GrantFile) []byte { return f.Replaces[len(f.Replaces)-1][:8] }
+
+// HasLostReplacement reports whether the ledger has the link, but not the file that has replaced a wrong one.
+func (s Sent) HasLostReplacement(tx authz.Reader, id authz.GrantID) bool {
+	if s.Replacement == nil {
+		return false
+	}
+	g, err := authz.LoadGrant(tx, id)
+	isSame := func(f authz.GrantFile) bool {
+		return linkstate.IsReplacement(f) && bytes.Equal(replacementID(f), s.Replacement)
+	}
+	return err == nil && !slices.ContainsFunc(g.Files, isSame)
 }
 
 // Record marks a link as lost and queues a notice to its sender, unless it has done so before. It reports whether the

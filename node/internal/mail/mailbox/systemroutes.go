@@ -85,6 +85,21 @@ func (m *Mailboxes) systemRoutes(tx *replication.Tx, account authz.AccountID, se
 	return m.routesFrom(tx, addresses...)
 }
 
+// HasRoute reports whether system mail on behalf of an account has a route, which may be failing.
+func (m *Mailboxes) HasRoute(tx *replication.Tx, account authz.AccountID, sender authz.Address) bool {
+	routes, err := m.systemRoutes(tx, account, sender)
+	return err == nil && len(routes) > 0
+}
+
+// PreferSystemSender returns the sender to use for a recipient who should not see a user's address: none, unless the system
+// sender is missing or failing.
+func (m *Mailboxes) PreferSystemSender(tx *replication.Tx, user authz.Address) authz.Address {
+	if m.CannotSend(tx, "", "") {
+		return user
+	}
+	return ""
+}
+
 // currentRoutes is like systemRoutes, but fails if there are none.
 func (m *Mailboxes) currentRoutes(
 	ctx context.Context, account authz.AccountID, sender authz.Address,

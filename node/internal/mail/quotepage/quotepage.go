@@ -58,6 +58,12 @@ func (view) Notes(lang web.Lang, c linknotices.Choice) (notes []string) {
 	if c.Subject != "" {
 		notes = append(notes, lang.T("quoted.forward.subject", "subject", c.Subject))
 	}
+	if c.Owner != "" {
+		notes = append(notes, lang.T("quoted.forward.owner", "email", c.Owner))
+	}
+	if c.WasRecipient {
+		notes = append(notes, lang.T("quoted.request.was_recipient"))
+	}
 	if c.Expired {
 		notes = append(notes, lang.T("quoted.forward.expired", "date", lang.Time(c.Until)))
 	}

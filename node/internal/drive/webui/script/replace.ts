@@ -102,7 +102,12 @@ export async function replaceAttachment(attachment: Pick<AccessLink, 'link' | 't
     content: [
       group(t('drive.replace.wrong'), listItem(wrong.name, [sent])),
       group(t('drive.replace.right'), element('li', { class: 'attached' }, choice, ...sources)),
-      element('p', { class: 'outcome' }, t('drive.replace.effect')),
+      element(
+        'div',
+        { class: 'outcome' },
+        to.length > 0 && element('p', {}, element('strong', {}, t('drive.replace.goes_to', { recipients: formatList(to) }))),
+        element('p', {}, t('drive.replace.effect')),
+      ),
     ],
   })
   choose([])
