@@ -157,7 +157,7 @@ func FuzzPath(f *testing.F) {
 	seeds := []string{
 		"/a/bafy/tok/name.pdf", "/a/bafy/tok/", "/a/bafy/tok", "/a//tok/x", "/a/b/t/%2F", "/a/b/t/x//y",
 		"/a/b/t/%23%3F", "/a/b/t/%zz",
-		"/m/tok", "/m/", "/m/tok/", "/m/tok%2F", "/a/b/t/...", "/a/b/t/a%2E", "/a/%2e%2e/t/x", "/", "",
+		"/m/tok", "/m/", "/m/tok/", "/m/tok%2F", "/a/b/t/...", "/a/b/t/a%2E", "/a/%2e%2e/t/x", "/", "", "/u/tok", "/u/tok/id",
 	}
 	for _, p := range seeds {
 		f.Add(p)
@@ -171,6 +171,9 @@ func FuzzPath(f *testing.F) {
 			linkURL = FileURL(testOrigin, l.cid, l.token, l.name)
 		case landingLink:
 			linkURL = LandingURL(testOrigin, l.token)
+		case uploadLink:
+			l.name = "" // it identifies one upload, and is not part of the link
+			linkURL = testOrigin.String() + l.path()
 		default:
 			if l != (link{}) {
 				t.Fatalf("%q is not a link: got %q, want the zero value", p, l)

@@ -41,6 +41,9 @@ func (s *sharingModel) replaceAttachment() {
 func (s *sharingModel) requestAccess() {
 	isFolder := func(f *linkedEntry) bool { return f.entry.isFolder() }
 	l := s.pickLink(func(f *linkedEntry) bool {
+		if len(f.link.sender.mergedAddresses) > 0 { // a restore drops a merged mailbox's password, and there is no system sender
+			return false
+		}
 		isRenewable := s.isExpired(f.link) && !slices.ContainsFunc(f.link.files, s.hasOtherVersion) // the world has no times of versions
 		return (isRenewable || !s.isExpired(f.link) && len(f.link.recipients) > 0) && !slices.ContainsFunc(f.link.files, isFolder)
 	}).link
