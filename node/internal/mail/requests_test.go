@@ -163,7 +163,7 @@ func TestRequestsCannotFloodAnyone(t *testing.T) {
 	advance(n.Now().Truncate(day).Add(day + time.Hour).Sub(n.Now()))
 	c := newCompany(t, n, requireVerification)
 	link := c.sendFile(patAddress)
-	for _, address := range []string{patAddress, quinnAddress} { // a recipient, and a stranger
+	for _, address := range []string{patAddress, quinnAddress} { // only Pat is a recipient
 		for range 3 {
 			c.askForCode(link, address).WantText("Enter the code")
 		}
