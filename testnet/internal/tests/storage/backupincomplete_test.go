@@ -185,7 +185,11 @@ func TestIncompleteScheduledBackupSendsAlert(t *testing.T) {
 	must.OK(t, cluster.Host(0).Disk().MkdirAll("/nas", 0o700))
 	must.OK(t, cluster.Restart(ctx, 0))
 
-	awaitBackupAlert(t, ctx, cluster, "it has everything except")
+	// The ledger marks the backup as incomplete before the schedule gets the error. The alert may quote either.
+	awaitBackupAlert(t, ctx, cluster, "is incomplete")
+	must.OK(t, cluster.Wait(ctx, "the schedule's error", func() (bool, error) {
+		return strings.Contains(backupFinding(t, ctx, cluster).What, "it has everything except"), nil
+	}))
 	// status.Backup is the time of the latest complete backup, and is zero if there has been none.
 	if status, err := cluster.Node(0).Admin().Status(ctx); err != nil || !status.Backup.IsZero() {
 		t.Errorf("status shows a complete backup of %v, %v", status.Backup, err)
