@@ -309,7 +309,7 @@ type verifyView struct {
 	Action        string // form target
 	LogIn         string // login URL for the organisation's users
 	LogInButton   string // if set, logging in is offered first, with this label
-	MayRequest    bool   // the visitor can ask for access
+	RequestURL    string // where the visitor can ask for access, if anywhere
 }
 
 // startLogin redirects to Config.LogIn.
@@ -381,7 +381,7 @@ func (g *Gateway) verifyPage(w http.ResponseWriter, r *http.Request, restriction
 		}
 	}
 
-	view.MayRequest = g.mayRequestAccess(r)
+	view.RequestURL = g.requestURL(r)
 	view.Action = cmp.Or(messageQuery(r), "?")
 	if g.config.LogIn != nil {
 		view.LogIn = pageQuery(r, "login=1") // relative, so the page reveals nothing about the file

@@ -20,7 +20,7 @@ const (
 	stepSent    = "sent"
 )
 
-type requestView struct{ Step, Address, Error string }
+type requestView struct{ Step, URL, Address, Error string }
 
 func visitorCookie(token authz.Token) string { return cookieFor("valise-visitor", string(token)) }
 
@@ -28,33 +28,50 @@ func (g *Gateway) linkOf(r *http.Request) link {
 	return parseLink(strings.TrimPrefix(r.URL.EscapedPath(), g.prefix))
 }
 
-func (g *Gateway) mayRequestAccess(r *http.Request) bool {
+// requestURL returns the address of the first step, or "". A partner's link leads to its issuer, which alone knows whether it
+// accepts a request, and otherwise shows its usual page.
+func (g *Gateway) requestURL(r *http.Request) string {
+	const query = "?request=" + stepAddress
 	requests, ok := g.config.Library.(linktypes.AccessRequests)
-	l := g.linkOf(r)
-	return ok && l.kind != uploadLink && messageQuery(r) == "" && requests.MayRequestAccess(r.Context(), g.libraryRequest(r, l))
+	switch l := g.linkOf(r); {
+	case l.kind == noLink || l.kind == uploadLink || messageQuery(r) != "":
+	case g.config.Partner != nil:
+		return linktypes.BaseURL(g.config.Partner.Origin) + l.path() + query
+	case ok && requests.MayRequestAccess(r.Context(), g.libraryRequest(r, l)):
+		return query
+	}
+	return ""
+}
+
+// mayHaveExpired reports whether a partner's link may have expired. Its issuer does not reveal why it denies a link.
+func mayHaveExpired(denial error) bool {
+	response := pageResponseFor(denial)
+	return (response == accessDenied || response == linkInactive) && !errors.Is(denial, linktypes.ErrWithdrawn)
 }
 
 // serveRequestStep responds to a denial, unless it returns false. A visitor who has been given access meanwhile never gets
 // here, so reloading any step opens the files.
 func (g *Gateway) serveRequestStep(w http.ResponseWriter, r *http.Request, denial error) bool {
-	hasExpired := errors.Is(denial, authz.ErrExpired)
+	isRelayed := g.config.Partner != nil
+	hasExpired := errors.Is(denial, authz.ErrExpired) || isRelayed && mayHaveExpired(denial)
 	if !web.WantsPage(r) || !hasExpired && !errors.Is(denial, ErrVerificationRequired) {
 		return false
 	}
 	status, step := http.StatusOK, r.URL.Query().Get("request")
 	switch {
-	case step == stepAddress || step == stepCode || step == stepSent:
-	case r.URL.RawQuery == "" && g.cookie(r, visitorCookie(g.linkOf(r).token)) != "": // back from the mail app
+	case !isRelayed && (step == stepAddress || step == stepCode || step == stepSent):
+	case !isRelayed && r.URL.RawQuery == "" && g.cookie(r, visitorCookie(g.linkOf(r).token)) != "": // back from the mail app
 		step = stepCode
 	case hasExpired:
 		status, step = http.StatusForbidden, stepOffer
 	default:
 		return false
 	}
-	if !g.mayRequestAccess(r) {
+	view := requestView{Step: step, URL: g.requestURL(r)}
+	if view.URL == "" {
 		return false
 	}
-	g.requestPage(w, r, status, requestView{Step: step})
+	g.requestPage(w, r, status, view)
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -104,4 +105,21 @@ func TestLinkAtAPartnerLeadsToAReplacement(t *testing.T) {
 	link := b.relayed(a, direct)
 	b.newReader().get(link).wantContent(right)
 	b.newReader().get(link + "?v=sent").want(http.StatusForbidden)
+}
+
+func TestPartnerSendsRequestsForAccessToTheIssuer(t *testing.T) {
+	t.Parallel()
+	a, b := startPartners(t)
+	restricted := a.share(randomBytes(10), api.Terms{To: []string{"lee@example.net"}, Proof: true})
+	expired := a.share(randomBytes(10), api.Terms{Expires: time.Hour})
+	a.Host(0).AdvanceClock(2 * time.Hour)
+	b.Host(0).AdvanceClock(2 * time.Hour)
+
+	for _, link := range []string{restricted, expired} {
+		form := b.newReader().page(b.relayed(a, link)).find(`href="([^"]*)">Ask for access`)
+		if form != link+"?request=address" {
+			t.Fatalf("the button of %s leads to %s", link, form)
+		}
+		a.newReader().page(form).want(http.StatusOK, "Enter your own email address")
+	}
 }
