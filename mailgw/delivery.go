@@ -287,7 +287,21 @@ func (d *delivery) checkHeaderSenders(ctx context.Context, h *message.Header, op
 			d.sending.HeaderFrom = addr
 		}
 	}
+	if author := representedAuthor(h); author != "" && d.cfg.Directory.Owns(ctx, sender, author) == nil {
+		d.sending.HeaderFrom = author
+	}
 	return nil
+}
+
+// representedAuthor returns the From address of a message that was sent on behalf of it, or "".
+func representedAuthor(h *message.Header) string {
+	responsible, _ := h.Responsible()
+	from, _ := h.First("From")
+	authors, err := from.Addresses()
+	if !strings.EqualFold(responsible.Name, "Sender") || err != nil {
+		return ""
+	}
+	return authors[0].Address
 }
 
 // grant scans the attachments that stay, gives the recipients access to the extracted ones, if any, and returns a

@@ -97,7 +97,7 @@ type Sending struct {
 	ID             SendingID
 	Sender         Sender
 	From           string          // the reverse path, without angle brackets; empty for <>
-	HeaderFrom     string          // the first address in the originator field; may be empty
+	HeaderFrom     string          // the first address in From if the sender may use it, or else in the originator field; may be empty
 	Recipients     []string        // accepted by the next hop, without angle brackets
 	Incoming       bool            // Sender is the recipient and will own the files; From is their address and HeaderFrom the author's
 	MessageID      string          // the Message-ID field, without angle brackets; may be empty

@@ -2,6 +2,7 @@ package mailgw
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,6 +112,9 @@ func (d *delivery) checkRelayedHeader(ctx context.Context, h *message.Header, op
 		if list, err := f.Addresses(); err == nil {
 			d.sending.HeaderFrom = list[0].Address
 		}
+	}
+	if d.port.Direction != In {
+		d.sending.HeaderFrom = cmp.Or(representedAuthor(h), d.sending.HeaderFrom)
 	}
 	return nil
 }

@@ -82,14 +82,7 @@ func (d *delivery) reportOutcome(sent bool) {
 	if d.linkedFiles > 0 {
 		d.cfg.Ended(d.sending, sent)
 	}
-	if watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher); ok && len(d.quotedLinks) > 0 && !d.secondPass {
-		d.quote.Account = d.sending.Sender.Account
-		d.quote.From = d.senderAddress()
-		d.quote.Recipients = d.uniqueRecipients()
-		d.quote.Links = d.quotedLinks
-		d.quote.MessageID = d.sending.MessageID
-		watcher.LinksQuoted(d.quote)
-	}
+	d.reportQuote()
 	d.report.Unconfirmed = !sent
 	d.report.Unprotected = d.bypassesPolicy()
 	if d.report.Unprotected {
@@ -103,6 +96,23 @@ func (d *delivery) reportSkipped(reason mailreport.Reason) {
 	d.chooseMode()
 	d.reportPutBack(reason)
 	d.cfg.Report(d.finalReport())
+}
+
+// reportQuote passes on the links that the message already had, unless it is Valise's own, such as an archive copy.
+func (d *delivery) reportQuote() {
+	watcher, ok := d.cfg.Publisher.(mailhooks.QuoteWatcher)
+	if !ok || len(d.quotedLinks) == 0 || d.secondPass && (d.quote.Automatic || d.isForArchive()) {
+		return
+	}
+	quote := d.quote
+	quote.Account = d.sending.Sender.Account
+	quote.From = d.senderAddress()
+	quote.Recipients = d.uniqueRecipients()
+	quote.Links = d.quotedLinks
+	quote.MessageID = d.sending.MessageID
+	// The first pass has notified the sender. A redirected message looks the same, and can expose a link to new people.
+	quote.Automatic = quote.Automatic || d.secondPass
+	watcher.LinksQuoted(quote)
 }
 
 func quoteOf(m *message.Message) mailhooks.Quote {

@@ -8,7 +8,7 @@ type Quote struct {
 	Links      []string
 	MessageID  string
 	Subject    string
-	Automatic  bool // a program has sent it, for example Valise itself
+	Automatic  bool // a program has sent or redirected it, so it causes only a warning about an exposed link
 }
 
 // A QuoteWatcher is a mailgw.Publisher that is told about such messages.

@@ -2,7 +2,6 @@ package links
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -139,7 +138,8 @@ func chooseMessage(candidates []messageCandidate, h *message.Header) (authz.Send
 	if field, ok := h.Responsible(); ok {
 		senders, _ := field.Senders() // an unreadable field matches no candidate
 		prefer(func(c messageCandidate) bool {
-			return c.By == nil && len(senders) > 0 && strings.EqualFold(senders[0], string(cmp.Or(c.SentAs, c.From)))
+			isSender := func(a authz.Address) bool { return len(senders) > 0 && strings.EqualFold(senders[0], string(a)) }
+			return c.By == nil && (isSender(c.From) || isSender(c.SentAs))
 		})
 	}
 

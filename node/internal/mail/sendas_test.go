@@ -49,7 +49,9 @@ func TestLoginOwnsMailFromASharedAddress(t *testing.T) {
 		envelope    string
 		storedLogin bool
 		links       string
+		header      string // follows the From field
 	}{
+		"on behalf":        {envelope: annAddress, header: "\nSender: " + annAddress},
 		"mailbox password": {envelope: sharedAddress},
 		"header only":      {envelope: annAddress},
 		"app password":     {envelope: sharedAddress, storedLogin: true},
@@ -70,7 +72,7 @@ func TestLoginOwnsMailFromASharedAddress(t *testing.T) {
 			rules.add(apitypes.MailRule{Name: "not for Ann", From: []string{sharedAddress}, Never: []string{"*"}, Observe: new(true)})
 			rules.add(apitypes.MailRule{Name: "Ann", From: []string{annAddress}, Links: tt.links, Threshold: new(int64(1))})
 
-			nodetest.WantEqual(t, "the reply", c.submitAs(annAddress, password, tt.envelope, sharedAddress), 250)
+			nodetest.WantEqual(t, "the reply", c.submitAs(annAddress, password, tt.envelope, sharedAddress+tt.header), 250)
 			link := urlPattern.FindString(c.awaitMail(patAddress, 0))
 			nodetest.WantServed(t, link, margins)
 			if page := nodetest.NewTab(t, n).Open(link).WantText(sharedAddress).Page; strings.Contains(page, annAddress) {
@@ -100,6 +102,8 @@ func TestRelayNeedsAGrantedAddress(t *testing.T) {
 	want("the envelope", relayed, sharedAddress, sharedAddress, 553)
 	want("the header", relayed, relayed, sharedAddress, 550)
 	want("after a login to the other mailbox", annAddress, relayed, sharedAddress, 550)
+	want("on behalf of the address", relayed, relayed, sharedAddress+"\nSender: "+relayed, 250)
+	nodetest.WantEqual(t, "the address on the page without a grant", c.linksOfAnn()[0].SentAs, "")
 
 	changeGroup := func(r api.GroupRequest) { must.Value[api.GroupStatus](t)(n.Admin().ChangeGroup(t.Context(), r)) }
 	changeGroup(api.GroupRequest{Name: "Sales", Add: []string{annAddress}})

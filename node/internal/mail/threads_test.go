@@ -1,12 +1,15 @@
 package mail_test
 
 import (
+	"net"
 	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -72,6 +75,33 @@ func TestAutomaticMailCausesNoNotice(t *testing.T) {
 	}
 }
 
+// A mail client's "redirect" and a mailbox's automatic forwarding both keep the mark of a processed message.
+func TestRedirectedMessageStillWarnsTheOwner(t *testing.T) {
+	t.Parallel()
+	const listen = "127.0.0.1:10025" // replaced by filter
+	relay := nodetest.NewTrustedRelay(t)
+	filter := must.Value[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	config := nodetest.Config(t)
+	config.Mail.Filters = []node.Filter{{Listen: listen, Protocol: "smtp", Direction: "out", Login: "received", NextHop: relay.Addr}}
+	config.Seams.Listen = func(network, addr string) (net.Listener, error) {
+		if addr == listen {
+			return filter, nil
+		}
+		return net.Listen(network, addr)
+	}
+	c := newCompany(t, nodetest.InitAndStart(t, config), api.SettingsChange{})
+	nodetest.NewEmployee(t, c.node, "bob")
+	c.sendFile(bobAddress)
+
+	client := must.Value[*smtp.Client](t)(smtp.Dial(filter.Addr().String()))
+	defer client.Close()
+	redirected := "Received: from pc\r\n\t(Authenticated sender: " + bobAddress + ")\r\n\tby mx\r\n" + c.inbox(bobAddress)[0]
+	must.OK(t, client.SendMail(bobAddress, []string{patAddress}, strings.NewReader(redirected)))
+	if warning := c.awaitMail(annAddress, 0); !nodetest.ContainsAll(warning, "can now download", patAddress) {
+		t.Errorf("got the notice\n%s", warning)
+	}
+}
+
 func TestNoticeKeepsTheSubjectOutOfOtherFields(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t, nodetest.New(t), protectInternal)
@@ -97,7 +127,7 @@ func TestOwnerWhoForwardsAnExpiredLinkIsTold(t *testing.T) {
 	}
 }
 
-func TestForwardEndsWithTheAccessOfWhoeverPassedItOn(t *testing.T) {
+func TestForwardEndsWithTheAccessOfItsForwarder(t *testing.T) {
 	t.Parallel()
 	c := newCompany(t, nodetest.New(t), requireVerification)
 	nodetest.NewEmployee(t, c.node, "bob")
