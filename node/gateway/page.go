@@ -106,6 +106,7 @@ type fileView struct {
 	SenderName       string
 	PageNote         string
 	Reply            string // the upload page, if the link allows replies
+	Replaced         string // explains, above the button, why the file differs from the one that was sent
 	Preview          previewView
 	Gallery          *galleryView
 	Script           template.HTML
@@ -216,7 +217,7 @@ func (view *fileView) describeVersion(req Request, opened *Opened, lang web.Lang
 		view.Note = lang.T("recipient.version.incoming")
 	case opened.Withdrawn: // the version that was sent is no longer available
 		view.Version = lang.T("recipient.version.latest")
-		view.Note = lang.T("recipient.version.replaced")
+		view.Replaced = lang.T("recipient.version.replaced")
 	case req.Version == AsSent:
 		view.Note = lang.T("recipient.version.sent_changed")
 		view.Other = "?"

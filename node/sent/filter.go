@@ -9,7 +9,7 @@ import (
 )
 
 // A filter selects messages. Users revoke everything that it shows, so a domain or an address matches only recipients,
-// and never a part of a longer name.
+// and never a part of a longer name. A whole address also matches the shared mailbox from which a message was sent.
 type filter struct {
 	People          []string // addresses and domains, one of which must be among the recipients
 	IncludeInactive bool
@@ -63,7 +63,7 @@ func (f filter) recipients(m *message) (to []string) {
 }
 
 func (f filter) matchesPeople(m *message) bool {
-	return len(f.People) == 0 || slices.ContainsFunc(f.recipients(m), f.names)
+	return len(f.People) == 0 || slices.ContainsFunc(f.recipients(m), f.names) || slices.Contains(f.People, m.First().SentAs)
 }
 
 // matches reports whether the filter selects a message that has the given status.
@@ -72,7 +72,8 @@ func (f filter) matches(m *message, status string) bool {
 		return false
 	}
 	for _, word := range f.words {
-		fields := []string{m.Subject, status}
+		sharedMailbox, _, _ := strings.Cut(m.First().SentAs, "@")
+		fields := []string{m.Subject, status, sharedMailbox}
 		for _, l := range m.Links {
 			for _, file := range l.Files {
 				if !file.Revoked || f.IncludeInactive {

@@ -72,6 +72,7 @@ var statuses = []struct {
 }{
 	{i18n.Key("drive.links.locked"), func(l api.LinkStatus) bool { return isActive(l) && l.Locked }},
 	{i18n.Key("drive.links.file_request"), func(l api.LinkStatus) bool { return l.State == linkstate.Open && l.FileRequest }},
+	{i18n.Key("sent.status.wrong_file"), hasUsedWrongFile},
 	{i18n.Key("sent.status.downloaded"), hasUse(func(u api.LinkUse) bool { return u.Downloaded > 0 })},
 	{i18n.Key("sent.status.viewed"), hasUse(func(u api.LinkUse) bool { return u.Viewed > 0 || u.Opened > 0 })},
 	{i18n.Key("sent.status.fetched"), hasUse(func(u api.LinkUse) bool { return u.Fetched > 0 })},
@@ -84,6 +85,11 @@ var statuses = []struct {
 func hasUse(match func(api.LinkUse) bool) func(api.LinkStatus) bool {
 	wasUsed := func(f api.LinkFile) bool { return f.ReplacedBy == "" && slices.ContainsFunc(f.Uses, match) }
 	return func(l api.LinkStatus) bool { return l.State == linkstate.Open && slices.ContainsFunc(l.Files, wasUsed) }
+}
+
+func hasUsedWrongFile(l api.LinkStatus) bool {
+	wasUsed := func(f api.LinkFile) bool { return f.ReplacedBy != "" && len(f.Uses) > 0 }
+	return l.State == linkstate.Open && slices.ContainsFunc(l.Files, wasUsed)
 }
 
 func statusOf(lang web.Lang, links ...api.LinkStatus) string {

@@ -208,3 +208,27 @@ func TestRevokedRecipientsAreListedSeparately(t *testing.T) {
 		}
 	}
 }
+
+func TestListShowsThatAWrongFileWasOpened(t *testing.T) {
+	t.Parallel()
+	l := linkTo("a", "dave@example.net")
+	l.Files = append(l.Files, api.LinkFile{Name: "wrong.pdf", Revoked: true, ReplacedBy: "a.zip"})
+	for _, want := range []string{"Not opened yet", "Wrong file opened"} {
+		if page := serve(t, get("/links"), l); !strings.Contains(page, want) {
+			t.Errorf("want %q in\n%s", want, page)
+		}
+		l.Files[1].Uses = []api.LinkUse{{Downloaded: 1}}
+	}
+}
+
+func TestFilterFindsMailFromASharedMailbox(t *testing.T) {
+	t.Parallel()
+	shared := linkTo("shared", "dave@example.net")
+	shared.SentAs = "sales@example.org"
+	for text, want := range map[string]bool{"sales": true, "sales@example.org": true, "example.org": false, "@example.org": false} {
+		page := serve(t, get("/links?find="+text), shared, linkTo("own", "dave@example.net"))
+		if strings.Contains(page, "shared.zip") != want || strings.Contains(page, "own.zip") {
+			t.Errorf("%q: want a match: %t, in\n%s", text, want, page)
+		}
+	}
+}

@@ -58,7 +58,7 @@ func (s UserService) SentMessages(ctx context.Context, account string, fresh boo
 
 // outlineOf describes a link without reading its files or their usage.
 func outlineOf(g *authz.Grant, sent *delivery, now time.Time) apitypes.LinkStatus {
-	link := apitypes.LinkStatus{Link: g.ID.String(), Created: g.Created, State: linkstate.Open}
+	link := apitypes.LinkStatus{Link: g.ID.String(), Created: g.Created, State: linkstate.Open, SentAs: string(sent.SentAs)}
 	if linkstate.IsRevoked(g) {
 		link.State = linkstate.Revoked
 	} else if !g.Ended(now).IsZero() {

@@ -244,7 +244,7 @@ func TestMailToCustomersDoesNotRevealTheUserBehindASharedAddress(t *testing.T) {
 	c.askForAccess(link, patAddress)
 	c.grantLastRequest()
 	c.openWithCode(link, patAddress)
-	if mails := strings.Join(c.inbox(patAddress), ""); strings.Contains(mails, annAddress) {
+	if mails := strings.Join(c.inbox(patAddress), ""); strings.Contains(mails, annAddress) || !strings.Contains(mails, "Reply-To: <"+sharedAddress) {
 		t.Errorf("got\n%s", mails)
 	}
 }

@@ -64,6 +64,7 @@ func (s *Notifier) sendForwardNotice(ctx context.Context, first authz.GrantID, n
 			mail.To = to[i]
 			if sent, err := authz.LoadSending(tx, g.Sending); err == nil && g.ForwardedBy == g.Account && sent.SentAs != "" {
 				sender = sent.SentAs
+				mail.ReplyTo = sent.SentAs
 				mail.Sender = s.Core.Mailboxes.PreferSystemSender(tx, n.Forwarder)
 			}
 			hasPassword = hasPassword || g.Password != ""

@@ -27,6 +27,7 @@ type CodeMail struct {
 	ID               [16]byte // the Message-ID is ID@Host
 	Host             string
 	inReplyTo        string
+	replyTo          authz.Address
 }
 
 // Message returns the mail as an ASCII-only message. It explains what the code is for and warns against sharing it, so
@@ -98,6 +99,9 @@ func (m CodeMail) render(subject, text string) []byte {
 	if id := m.inReplyTo; id != "" && len(id) <= maxMessageID && !strings.ContainsFunc(id, isUnsafe) {
 		field("In-Reply-To", "<"+id+">")
 		field("References", "<"+id+">")
+	}
+	if m.replyTo != "" && !strings.ContainsFunc(string(m.replyTo), isUnsafe) {
+		field("Reply-To", "<"+string(m.replyTo)+">")
 	}
 	field("Auto-Submitted", "auto-generated") // suppresses automatic replies (RFC 3834, section 5)
 	field("MIME-Version", "1.0")

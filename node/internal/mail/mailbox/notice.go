@@ -17,8 +17,9 @@ type Notice struct {
 	Account   authz.AccountID // the acting user
 	Sender    authz.Address   // the address by which the recipient knows that user
 	To        authz.Address
-	Lang      i18n.Lang // used unless the recipient has a preferred language
-	InReplyTo string    // a Message-ID without brackets; optional
+	ReplyTo   authz.Address // optional
+	Lang      i18n.Lang     // used unless the recipient has a preferred language
+	InReplyTo string        // a Message-ID without brackets; optional
 	Compose   func(i18n.Lang) (subject, text string)
 	// Send, if set, submits the notice from Sender. The usual mailboxes are used only if it fails.
 	Send func(ctx context.Context, message []byte) error
@@ -57,7 +58,7 @@ func (m *Mailboxes) renderer(n Notice) func(from authz.Address) []byte {
 	})
 
 	// A notice has no code, but uses the same headers and encoding as a CodeMail.
-	mail := CodeMail{To: n.To, Lang: n.Lang, At: m.Cluster.Now(), Host: m.Config.Hostname, inReplyTo: n.InReplyTo}
+	mail := CodeMail{To: n.To, Lang: n.Lang, At: m.Cluster.Now(), Host: m.Config.Hostname, inReplyTo: n.InReplyTo, replyTo: n.ReplyTo}
 	rand.Read(mail.ID[:])
 	subject, text := n.Compose(n.Lang)
 	return func(from authz.Address) []byte {

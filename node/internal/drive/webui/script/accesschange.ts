@@ -101,7 +101,7 @@ export const withSideEffects = async (text: string, actions: AccessAction[]) => 
 ]
 
 export const confirmUpload = async (targets: { id: string }[], label = t('drive.action.upload'), updates?: Updates) =>
-  confirmEffects(label, await sideEffectsOf(targets.map(({ id }) => ({ id, upload: true })), updates))
+  confirmEffects(label, await sideEffectsOf(targets.map(({ id }) => ({ id, upload: true })), updates), t('drive.access.upload_title'))
 
 /** Selects the entries that have links of their own, which saves previewing each entry of a large upload. */
 export async function linkedAmong(entries: Entry[]) {
