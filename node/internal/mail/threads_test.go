@@ -97,6 +97,7 @@ func TestRedirectedMessageStillWarnsTheOwner(t *testing.T) {
 	defer client.Close()
 	redirected := "Received: from pc\r\n\t(Authenticated sender: " + bobAddress + ")\r\n\tby mx\r\n" + c.inbox(bobAddress)[0]
 	must.OK(t, client.SendMail(bobAddress, []string{patAddress}, strings.NewReader(redirected)))
+	c.server = relay // notices prefer a filter's next hop
 	if warning := c.awaitMail(annAddress, 0); !nodetest.ContainsAll(warning, "can now download", patAddress) {
 		t.Errorf("got the notice\n%s", warning)
 	}
