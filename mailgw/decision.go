@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -38,6 +39,9 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 		if d.policyErr != nil { // the recipient may be in observe mode
 			d.disable(opts, mailreport.StoreUnavailable)
 		}
+		if d.isDisputed() {
+			d.disable(opts, mailreport.DisputedAddress)
+		}
 		defaults.apply(opts)
 		return nil
 	}
@@ -66,6 +70,10 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 	d.report.Rule = rule.Name
 	choice := rule.Choice
 	req = d.addSenderChoice(req, choice, h, opts)
+	if d.isDisputed() && !opts.LinksRequired && !d.cfg.linksAll(choice) && req.expires == 0 {
+		req = request{keep: true}
+		d.disabledBy = cmp.Or(d.disabledBy, mailreport.DisputedAddress)
+	}
 	switch {
 	case req.keep:
 		choice.Threshold = extractNothing
@@ -87,6 +95,9 @@ func (d *delivery) applyPolicy(h *message.Header, opts *message.Options) error {
 	}
 	return nil
 }
+
+// isDisputed reports whether two people claim the sender's address, or that of an incoming message's recipient.
+func (d *delivery) isDisputed() bool { return mailhooks.IsDisputed(d.sending.Sender.Account) }
 
 // defaultChoice applies to messages that match no rule.
 func (c *Config) defaultChoice() Choice {

@@ -154,7 +154,7 @@ func (d *delivery) onHeader(ctx context.Context, h *message.Header, opts *messag
 }
 
 func (d *delivery) storeAttachment(ctx context.Context, p message.Attachment, content io.Reader) error {
-	if d.dryRun {
+	if d.dryRun || d.isDisputed() { // see grant
 		_, err := io.Copy(io.Discard, content)
 		return err
 	}
@@ -313,6 +313,9 @@ func (d *delivery) grant(ctx context.Context, m *message.Message) (func(io.Write
 	// Taken lists the extracted attachments.
 	if len(m.Taken()) == 0 {
 		return d.withoutNewLinks(ctx, m)
+	}
+	if d.isDisputed() {
+		return nil, errDisputedAddress
 	}
 	var files []StoredAttachment
 	var links Links

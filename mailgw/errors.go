@@ -60,6 +60,7 @@ var (
 	errStoreTimeout        = errors.New("storing attachments has stopped making progress")
 	errTooManyHops         = errors.New("more than 100 Received lines")
 	errForeignHeaderSender = errors.New("the header names another sender")
+	errDisputedAddress     = errors.New("the attachments must become links, but two people claim the sender's address")
 	errUnreadableSender    = errors.New("the header's sender cannot be read")
 	errTwoSenders          = errors.New("the header names its sender twice")
 	errNeeds8Bit           = errors.New("the message needs 8BITMIME, which the next hop does not support")
@@ -225,6 +226,13 @@ var errorReplies = []errorReply{
 		enhanced: smtp.EnhancedCode{5, 7, 1},
 		text: "the header's sender is not an address of the authenticated account: " +
 			"choose the account that owns it, or ask an administrator to let you send from it",
+	},
+	{
+		err:      errDisputedAddress,
+		code:     550,
+		enhanced: smtp.EnhancedCode{5, 7, 1},
+		text: "attachments must be sent as links, but your address is disputed: the directory gives it to someone " +
+			"other than its account's owner. Ask an administrator to settle that",
 	},
 	{
 		err:      errUnreadableSender,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 )
 
 // A fakeBackend is an in-memory implementation of everything that a gateway depends on: the Publisher, which
@@ -219,6 +220,9 @@ func (b *fakeBackend) Upstream(ctx context.Context, s Sender, from string) (smtp
 func (b *fakeBackend) Vouched(ctx context.Context, login, from string) (Sender, error) {
 	if err := b.injectFault("Vouched"); err != nil {
 		return Sender{}, err
+	}
+	if login == "disputed@example.org" {
+		return Sender{Account: mailhooks.DisputedAccount(login), Mailbox: login}, nil
 	}
 	for _, name := range b.otherAccounts {
 		if a := name + "@example.org"; login == a && from == a {

@@ -63,6 +63,7 @@ func TestIncomingAttachmentsBelongToRecipient(t *testing.T) {
 		"a recipient with an account": {from: "bob@example.net", to: "ann@example.org", wantLinks: true},
 		"address with a +tag":         {from: "bob@example.net", to: "ann+lists@example.org", wantLinks: true},
 		"no account":                  {from: "bob@example.net", to: "joe@example.org", wantLinks: false},
+		"a disputed address":          {from: "bob@example.net", to: "disputed@example.org", wantLinks: false},
 		"a bounce":                    {from: "", to: "ann@example.org", wantLinks: false},
 		"automatic forwarding":        {from: "bob@example.net", to: "kim@example.org", wantLinks: false},
 	}

@@ -297,6 +297,16 @@ func TestGoldenLDAPRecords(t *testing.T) {
 		{"versioned", provisioning.LDAPFailures{Count: 1, Last: noon, Server: "ldaps://dc", PasswordVersion: 7}},
 		{"named", provisioning.User{UserName: "ldap:1", Address: "ann@example.org", LogonNames: []string{"ann"}}},
 	})
+	checkGoldenRecords(t, "ldap-disputes.hex", []namedRecord{
+		{"renamed", provisioning.User{UserName: "ldap:1", Address: "li@example.org", Previous: []authz.Address{"ann@example.org"}, HasLeft: true}},
+		{"match", provisioning.Match{State: provisioning.NotAdmitted, Entry: "ldap:1"}},
+		{"local", provisioning.Match{State: provisioning.Local}},
+		{"address", provisioning.LocalAddress{Entries: []string{"ldap:1"}}},
+		{"dispute", provisioning.Dispute{
+			Name: "ann@example.org", Kind: "reused", Account: "a", Entries: []string{"ldap:2"}, EntryNames: []string{"Ann"},
+			Decisions: []string{"same"}, StopsMail: true, AccountName: "Li",
+		}},
+	})
 }
 
 func TestGoldenInvitationProgress(t *testing.T) {

@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/internal/accounts/invitations"
+	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/links"
 )
 
@@ -63,6 +64,7 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.ConfigureSCIM.Bind(a.ConfigureSCIM),
 		adminapi.LDAPStatus.Bind(a.maintenance.ldap.Status),
 		adminapi.SyncLDAP.Bind(a.maintenance.ldap.Sync),
+		adminapi.SettleLDAP.Bind(ldapsync.Admin{Operator: a.Operator, Service: a.maintenance.ldap}.Settle),
 		adminapi.LoginPolicy.Bind(a.LoginPolicy),
 
 		adminapi.Domains.Bind(a.Domains),

@@ -82,6 +82,8 @@ var outsideRestoreModel = map[string]string{
 		step.Successor`,
 	"needs an LDAP server, so TestRestoreKeepsTheDirectoryAndItsLeavers restores it": `
 		admin.Sync`,
+	"needs an LDAP server, so TestRestoreKeepsBindingsApart restores it": `
+		admin.Settle`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

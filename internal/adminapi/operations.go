@@ -116,6 +116,8 @@ var (
 	LDAPStatus = query[apitypes.LDAPStatus]("/v1/ldap/status")
 	// SyncLDAP applies any changes to the LDAP settings, and synchronises users and groups.
 	SyncLDAP = percentJob[apitypes.LDAPRequest, apitypes.LDAPStatus]("/v1/ldap")
+	// SettleLDAP applies a decision about disputed accounts, addresses and groups, and synchronises.
+	SettleLDAP = percentJob[apitypes.LDAPSettlement, apitypes.LDAPStatus]("/v1/ldap/settle")
 	// LoginPolicy applies any changes to the login policy, and returns it.
 	LoginPolicy = call[apitypes.LoginPolicy, apitypes.LoginPolicy]("/v1/login-policy")
 )

@@ -25,6 +25,7 @@ var reasonMessages = map[mailreport.Reason]i18n.Key{
 	mailreport.Disabled:         "console.mail.reason.disabled",
 	mailreport.NoAccount:        "console.mail.reason.no_account",
 	mailreport.AmbiguousSender:  "console.mail.reason.ambiguous_sender",
+	mailreport.DisputedAddress:  "console.mail.reason.disputed_address",
 	mailreport.AlreadyProcessed: "console.mail.reason.already_processed",
 	mailreport.KeepRequested:    "console.mail.reason.keep_requested",
 	mailreport.RecipientListed:  "console.mail.reason.recipient_listed",

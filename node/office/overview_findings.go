@@ -39,6 +39,8 @@ func remedyFor(l web.Lang, check string) remedy {
 		return remedy{"/admin/mail/outbox", l.T("console.overview.remedy.outbox")}
 	case "quota", "quota notice", "suspended accounts":
 		return remedy{"/people", l.T("console.overview.remedy.users")}
+	case "ldap dispute":
+		return remedy{disputesPath, l.T("console.users.disputes.review")}
 	case "partner":
 		return remedy{partnersPath, l.T("console.overview.remedy.partners")}
 	}

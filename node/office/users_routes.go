@@ -11,6 +11,7 @@ func (p *Pages) usersRoutes() []route {
 	offboarding := formPage("/people/{id}/offboard", showOffboarding).explainedBy(userMessage)
 	upload := formPage("/people/import", showImport)
 	invite := page(invitePath, showInvitations).explainedBy(groupMessage)
+	disputes := page(disputesPath, showDisputes)
 	basic := []route{
 		list,
 		list.action("/people", addUser).allow(authz.Put, authz.AllAccounts),
@@ -34,6 +35,8 @@ func (p *Pages) usersRoutes() []route {
 		invite,
 		invite.action(invitePath, inviteUsers),
 		invite.action(invitePath+"/cancel", cancelInvitations),
+		disputes,
+		disputes.action(disputesPath, settleDisputes),
 		upload,
 		upload.action(upload.path, previewImport).withUpload(accountcsv.MaxSize),
 		upload.action(upload.path+"/run", runImport).withUpload(maxPackedFile),

@@ -219,6 +219,8 @@ var table = map[string][]Kind{
 		{"npn", 1, Restored, Watched, "partner"},
 	},
 	"node/internal/state/provisioning": {
+		{"nida", 4, Restored, Unwatched, "address that LDAP entries do not get"},
+		{"nidc", 4, Restored, Unwatched, "state of an account that LDAP has not bound"},
 		{"nide", 4, Restored, Unwatched, "SCIM users by external ID"},
 		{"nidf", 4, Dropped, Unwatched, "failed LDAP logins"},
 		{"nidl", 4, Restored, Watched, "LDAP server"},
@@ -226,6 +228,7 @@ var table = map[string][]Kind{
 		{"nids", 4, Restored, Watched, "SCIM settings"},
 		{"nidt", 4, Dropped, Unwatched, "state of the LDAP synchronisation"},
 		{"nidu", 4, Restored, Unwatched, "SCIM user"},
+		{"nidx", 4, Restored, Unwatched, "dispute with the LDAP directory"},
 	},
 	"node/internal/state/records": {
 		{"nx", 1, Dropped, Unwatched, "last batch that a node wrote"},

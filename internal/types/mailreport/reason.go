@@ -38,6 +38,7 @@ const (
 const (
 	NoAccount        Reason = "no-account"
 	AmbiguousSender  Reason = "ambiguous-sender"
+	DisputedAddress  Reason = "disputed-address"
 	AlreadyProcessed Reason = "already-processed"
 	KeepRequested    Reason = "keep-requested"
 	RecipientListed  Reason = "recipient-listed"
@@ -81,6 +82,7 @@ var sentences = map[Reason]string{
 
 	NoAccount:        "The message belongs to no active account.",
 	AmbiguousSender:  "The header names another sender, or several.",
+	DisputedAddress:  "Two people claim the address, and an administrator has not settled that yet.",
 	AlreadyProcessed: "The message has already passed through Valise.",
 	KeepRequested:    "The sender asks for ordinary attachments.",
 	RecipientListed:  "The sender always sends ordinary attachments to one of the recipients.",

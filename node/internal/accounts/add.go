@@ -1,6 +1,7 @@
 package accounts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/mail"
@@ -137,7 +138,7 @@ func (a Admin) addAccountWith(
 				adminlog.Record(tx, reassignEvent.Of(old))
 			}
 		}
-		if err := authz.AddMailbox(tx, mailbox); err != nil {
+		if err := cmp.Or(authz.AddMailbox(tx, mailbox), provisioning.MarkAdded(tx, account.ID)); err != nil {
 			return err
 		}
 

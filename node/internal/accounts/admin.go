@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/precondition"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/mailgw"
@@ -320,9 +321,10 @@ func setStatus(tx *replication.Tx, id authz.AccountID, newStatus authz.Status) (
 			return true, nil
 		}
 		if user, err := provisioning.LoadUser(tx, id); err == nil && account.Deactivated && !user.Removed && provisioning.HasLDAPPassword(tx, id) {
-			return false, errkind.Errorf(errkind.Forbidden, "this user is disabled or expired in the directory, so enable them there")
+			return false, errhint.Add(errkind.Errorf(errkind.Forbidden, "this user is disabled or expired in the directory, so enable them there"),
+				`for a shared mailbox, run "valise ldap --settle local `+shelltext.Argument(user.Address)+`"`)
 		}
-		if err := checkNotOffboarding(tx, id); err != nil {
+		if err := CheckNotOffboarding(tx, id); err != nil {
 			return false, err
 		}
 	}

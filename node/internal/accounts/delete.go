@@ -55,6 +55,7 @@ func (d departure) deleteAccount(ctx context.Context, actor string) error {
 	}
 	err = blobs.DeleteDrive(ctx, ledger, id, d.at, actor, func(tx *replication.Tx) error {
 		tx.Delete(provisioning.LDAPFailuresKey(id))
+		tx.Delete(provisioning.MatchKey(id))
 		if err := provisioning.DeleteUser(tx, id); err != nil {
 			return err
 		}
@@ -137,7 +138,7 @@ func (a Admin) DeleteAccount(ctx context.Context, r apitypes.DeleteAccountReques
 		if account.Status == authz.Leaving {
 			return nil // the deletion has already begun, and resumes below
 		}
-		if err := checkNotOffboarding(tx, id); err != nil {
+		if err := CheckNotOffboarding(tx, id); err != nil {
 			return err
 		}
 		adminlog.Record(tx, event)
@@ -161,7 +162,7 @@ func (a Admin) DeleteAccount(ctx context.Context, r apitypes.DeleteAccountReques
 
 // checkCanDelete returns an error with a hint if the account cannot be deleted now.
 func checkCanDelete(tx *replication.Tx, id authz.AccountID, now time.Time) error {
-	if err := checkNotOffboarding(tx, id); err != nil {
+	if err := CheckNotOffboarding(tx, id); err != nil {
 		return err
 	}
 	if err := drive.MayDeleteAll(tx, id, now); err != nil {

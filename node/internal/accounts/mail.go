@@ -97,7 +97,7 @@ func (p *PasswordResets) send(ctx context.Context, r resetRequest) error {
 	notice := mailbox.Notice{Lang: r.lang} // it has no sender, so the system sender is used
 	err := c.Ledger.Update(ctx, func(tx *replication.Tx) error {
 		box, err := authz.FindMailbox(tx, r.address)
-		if errors.Is(err, authz.ErrNotFound) || provisioning.HasLDAPPassword(tx, box.Account) {
+		if errors.Is(err, authz.ErrNotFound) || provisioning.HasLDAPPassword(tx, box.Account) || hasContestedAddress(tx, box.Account) {
 			return authz.ErrNoReset
 		}
 		if err != nil {
@@ -133,6 +133,14 @@ func MayMailFirstPassword(tx *replication.Tx, id authz.AccountID) bool {
 	for box, err := range authz.Mailboxes(tx, id) {
 		bypassesDirectory := ldap.IsConnected() && box.ProvenHow == authz.ByServer && !account.Provisioned
 		return errors.Join(accountErr, restoredErr, ldapErr, err) == nil && !mayHaveNewOwner && !bypassesDirectory
+	}
+	return false
+}
+
+// hasContestedAddress reports whether someone else may be reading the mailbox to which a password reset would go.
+func hasContestedAddress(tx authz.Reader, id authz.AccountID) bool {
+	for first, err := range authz.Mailboxes(tx, id) {
+		return err != nil || provisioning.IsContested(tx, first.Address)
 	}
 	return false
 }

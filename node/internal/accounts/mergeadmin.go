@@ -78,7 +78,7 @@ func checkMerge(tx *replication.Tx, m drivetree.Merge) error {
 		return err
 	}
 	for _, id := range []authz.AccountID{m.From, m.Into} {
-		if err := checkNotOffboarding(tx, id); err != nil {
+		if err := CheckNotOffboarding(tx, id); err != nil {
 			return err
 		}
 	}

@@ -95,8 +95,8 @@ func beginOffboarding(tx authz.ReadWriter, o drivetree.Offboarding) (drivetree.O
 	return stored, drivetree.PutOffboarding(tx, stored)
 }
 
-// checkNotOffboarding refuses to enable or delete an account while part of its files is still to be handed over.
-func checkNotOffboarding(tx authz.Reader, id authz.AccountID) error {
+// CheckNotOffboarding refuses to enable or delete an account while part of its files is still to be handed over.
+func CheckNotOffboarding(tx authz.Reader, id authz.AccountID) error {
 	if drivetree.IsMerging(tx, id) {
 		return drivetree.ErrMerging
 	}

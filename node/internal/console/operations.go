@@ -93,6 +93,7 @@ var changing = []adminapi.Operation{
 	adminapi.Offboard,
 	adminapi.ImportFile,
 	adminapi.InviteUsers,
+	adminapi.SettleLDAP,
 
 	// Links and backups
 	adminapi.Revoke,

@@ -1,8 +1,6 @@
 package directory
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/valise-mail/valise/authz"
@@ -29,18 +27,6 @@ func returnHint(address authz.Address) string {
 func isProvisioned(tx authz.Reader, id authz.AccountID) bool {
 	_, provisioned := tx.Get(provisioning.UserKey(id))
 	return provisioned
-}
-
-// FindAdoptable returns the account whose first address this is, if any, and the conflict that CreateUser would report.
-func FindAdoptable(tx authz.Reader, address authz.Address) (authz.Account, error) {
-	account, err := authz.AccountByFirstAddress(tx, address)
-	if !errors.Is(err, authz.ErrNotFound) {
-		return account, cmp.Or(err, checkAdoptable(tx, account, address))
-	}
-	if _, err := authz.FindMailbox(tx, address); err == nil {
-		return account, secondaryAddressConflict(address)
-	}
-	return account, nil
 }
 
 // checkAdoptable returns authz.ErrExists unless a new user of the directory may take over an account.

@@ -30,10 +30,12 @@ func (p Provisioner) deactivate(ctx context.Context, id authz.AccountID) error {
 		if u.Account.Status != authz.Active {
 			return authz.PutAccount(tx, u.Account)
 		}
-		settings, err := provisioning.LoadSettings(tx)
-		if err != nil {
+		settings, settingsErr := provisioning.LoadSettings(tx)
+		match, matchErr := provisioning.LoadMatch(tx, id)
+		if err := errors.Join(settingsErr, matchErr); err != nil {
 			return err
 		}
+		settings.KeepLinks = settings.KeepLinks || match.State == provisioning.Disabled // see Binding.IsProvisional
 
 		u.Account.Status = authz.Disabled
 		u.Account.Offboarded = false // an older release leaves it set when it enables an account

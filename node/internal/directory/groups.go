@@ -124,6 +124,11 @@ func (p Provisioner) DeleteGroup(ctx context.Context, id string) error {
 	return p.forGroup(g).setAttributes(ctx, g.Ref(), drivetree.SCIMGroup{}, "deleted")
 }
 
+// ReleaseGroup ends the provisioning of a group. It keeps its members and shares.
+func (p Provisioner) ReleaseGroup(ctx context.Context, g drivetree.Group) error {
+	return p.forGroup(g).setAttributes(ctx, g.Ref(), drivetree.SCIMGroup{}, "made local")
+}
+
 // forGroup returns a Provisioner whose transactions fail if a concurrent request has deleted the group.
 func (p Provisioner) forGroup(g drivetree.Group) Provisioner {
 	checkToken := p.Session

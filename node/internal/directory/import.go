@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -242,6 +243,9 @@ func (a Admin) createAccounts(ctx context.Context, batch []importedAccount) erro
 		for i, imported := range batch {
 			adminlog.Record(tx, events[i])
 			if err := createAccount(tx, a.By, imported.account, imported.address, now); err != nil {
+				return err
+			}
+			if err := provisioning.MarkAdded(tx, imported.account.ID); err != nil {
 				return err
 			}
 		}

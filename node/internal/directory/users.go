@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
@@ -21,6 +22,12 @@ import (
 type User struct {
 	provisioning.User
 	Account authz.Account
+}
+
+// AwaitsReturn reports whether the directory may enable the account. An offboarding counts only once the directory has shown
+// that the user has left, because their entry may simply not have been disabled yet.
+func (u User) AwaitsReturn() bool {
+	return u.Account.Deactivated || u.Account.Status == authz.Disabled && u.Account.Offboarded && u.HasLeft
 }
 
 // A UserChange creates or updates a user.
@@ -171,15 +178,17 @@ func (p Provisioner) UpdateUser(ctx context.Context, id authz.AccountID, change 
 		after := before.User
 		change.Edit(&after)
 		after.ExternalID = cmp.Or(after.ExternalID, before.ExternalID)
-		// LDAP changes the ID only to adopt an account from SCIM, which the operator has asked for.
-		if before.ExternalID != "" && after.ExternalID != before.ExternalID && p.protocol != "LDAP" {
+		if before.ExternalID != "" && after.ExternalID != before.ExternalID {
 			if err := guardAgainstSuccessor(tx, before.Account, before.Address); err != nil {
 				return err
 			}
 		}
 
-		reactivate := activate && before.Account.Deactivated
+		reactivate := activate && before.AwaitsReturn()
 		if reactivate {
+			if err := accounts.CheckNotOffboarding(tx, id); err != nil && !before.Account.Deactivated {
+				return err
+			}
 			adminlog.Record(tx, activated)
 			if err := authz.SetStatus(tx, id, authz.Active); err != nil {
 				return err

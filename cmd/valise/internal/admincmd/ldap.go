@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/disputetext"
 )
 
 type ldapCall struct {
@@ -27,10 +29,11 @@ type ldapCall struct {
 	request              apitypes.LDAPRequest
 	passwordFile, caFile string
 	sync                 bool
+	decision             string
 }
 
 var ldapCommand = cli.Spec[*ldapCall]{
-	Name: "ldap", Short: "show or connect Active Directory or another LDAP directory",
+	Name: "ldap", Args: "[ITEM...]", Short: "show or connect Active Directory or another LDAP directory",
 	Long: `
 Connects a directory, whose users then log in with their email address and their
 directory password. Accounts, aliases and groups follow the directory, and users
@@ -38,13 +41,27 @@ who are disabled, expired or removed there lose access within five minutes.
 
 Without flags, it shows the state. Otherwise it tests the settings, saves them and
 synchronises. Settings that you omit are unchanged. The exit status is 1 if a
-change cannot be made or needs confirmation.`,
+change cannot be made or needs confirmation.
+
+An account, address or group that Valise cannot assign to one entry is listed as
+disputed. With --settle, each ITEM is an address, "group:NAME", or a kind of
+dispute for all of its items. The decision is one of:
+
+  same    the entry is the same person or group, and gets the account
+  new     the entry is someone else, and gets only the address
+  local   Valise keeps the item, and the directory does not manage it`,
 	Examples: `
 # Preview the changes; repeat without --dry-run to connect
 valise ldap --dry-run --url ldaps://dc1.example.org --ca-file ca.pem \
     --bind-dn valise@example.org --password-file secret
 
-valise ldap --sync`,
+valise ldap --sync
+
+# A newcomer has a former user's address
+valise ldap --settle new ann@example.org
+
+# Keep all accounts that have no entry
+valise ldap --settle local no-entry`,
 	RemovesAccess: true,
 	Flags: func(c *ldapCall) {
 		r := &c.request
@@ -73,6 +90,7 @@ valise ldap --sync`,
 		c.Flags.BoolVar(&r.DryRun, "dry-run", false, "test the settings and list the changes, without saving anything")
 		c.Flags.BoolVar(&c.sync, "sync", false, "synchronise now")
 		c.Flags.IntVar(&r.Confirm, "confirm", 0, "allow up to this `NUMBER` of users and groups to be removed at once")
+		c.Flags.StringVar(&c.decision, "settle", "", "apply this `DECISION` to the disputed items: same, new or local")
 		c.Flags.BoolVar(&r.Disconnect, "disconnect", false, "stop using the directory, and keep the accounts and groups")
 	},
 	Run: func(ctx context.Context, c *ldapCall) (err error) {
@@ -88,20 +106,33 @@ valise ldap --sync`,
 			}
 			c.request.CA = &authorities
 		}
-		var status apitypes.LDAPStatus
-		if c.sync || !reflect.ValueOf(c.request).IsZero() {
-			bar := progress.New(c.Stderr.Writer, 0)
-			status, err = adminapi.SyncLDAP.On(c.Client())(ctx, c.request, func(percent int) { bar.Show(fmt.Sprintf("%d %%", percent)) })
-			bar.End()
-		} else {
-			status, err = adminapi.LDAPStatus.On(c.Client())(ctx)
-		}
+		status, err := c.send(ctx)
 		if err != nil || c.JSON {
 			return cmp.Or(c.PrintResult(status, err), ldapProblem(status))
 		}
 		c.print(status)
 		return ldapProblem(status)
 	},
+}
+
+func (c *ldapCall) send(ctx context.Context) (apitypes.LDAPStatus, error) {
+	hasSettings := !reflect.ValueOf(c.request).IsZero()
+	switch {
+	case (c.decision == "") != (c.Flags.NArg() == 0):
+		return apitypes.LDAPStatus{}, c.UsageError("--settle requires at least one item, and an item requires --settle")
+	case c.decision != "" && hasSettings:
+		return apitypes.LDAPStatus{}, c.UsageError("--settle cannot be combined with other flags")
+	case c.decision == "" && !hasSettings && !c.sync:
+		return adminapi.LDAPStatus.On(c.Client())(ctx)
+	}
+
+	bar := progress.New(c.Stderr.Writer, 0)
+	defer bar.End()
+	show := func(percent int) { bar.Show(fmt.Sprintf("%d %%", percent)) }
+	if c.decision != "" {
+		return adminapi.SettleLDAP.On(c.Client())(ctx, apitypes.LDAPSettlement{Decision: c.decision, Items: c.Flags.Args()}, show)
+	}
+	return adminapi.SyncLDAP.On(c.Client())(ctx, c.request, show)
 }
 
 // readAuthorities returns only a file's certificates, as PEM. Windows exports them as DER by default.
@@ -158,13 +189,26 @@ func (c *ldapCall) print(s apitypes.LDAPStatus) {
 			fmt.Fprintf(c.Stdout, "On this node: %s\n", test.Problem)
 		}
 	}
+	for _, disputes := range s.DisputesByKind() {
+		text := disputetext.Describe(disputes)
+		fmt.Fprintf(c.Stdout, "\nDisputed (%s): %s\n", disputes[0].Kind, text.Summary)
+		for _, d := range disputes {
+			fmt.Fprintf(c.Stdout, "  %s\n", disputetext.Item(d))
+		}
+		fmt.Fprintf(c.Advice(), "Meanwhile, %s.\nTo settle this: %s.\n", text.Effect, text.Remedy)
+	}
 	if c.request.DryRun {
 		fmt.Fprintln(c.Stdout, "This was a preview. Nothing has been changed.")
 	}
 }
 
 func ldapProblem(s apitypes.LDAPStatus) error {
+	isUnsettled := func(c apitypes.LDAPChange) bool { return c.Action == apitypes.LDAPSettle && c.Problem != "" }
 	switch {
+	case slices.ContainsFunc(s.Changes, isUnsettled):
+		return errors.New("some items were not settled; see the reasons above")
+	case s.IsReloaded():
+		return errhint.Add(errors.New("the directory seems to have been reloaded"), disputetext.Describe(s.Disputes[:1]).Remedy)
 	case s.Error != "":
 		return errhint.Add(errors.New("the last synchronisation failed: "+s.Error), `run "valise ldap --sync" to try again`)
 	case s.Waiting > 0:

@@ -99,6 +99,7 @@ type accountState struct {
 	AddressUntrusted bool   `json:"address_untrusted,omitempty"`
 	LoggedIn         bool   `json:"logged_in,omitempty"` // at any time
 	SCIMUser         string `json:"scim_user,omitempty"` // see scimUserState
+	Unbound          bool   `json:"unbound,omitempty"`   // an LDAP entry needs a decision to adopt it
 
 	// These hold digests of addresses.
 	Aliases   []string             `json:"aliases,omitempty"`

@@ -166,6 +166,11 @@ func (r *replay) applyAccountLine(tx *replication.Tx, id authz.AccountID, line E
 	if err := r.restoreSCIMUser(tx, id, state.SCIMUser); err != nil {
 		return 0, err
 	}
+	if state.Unbound {
+		if err := keepFromAdoption(tx, id); err != nil {
+			return 0, err
+		}
+	}
 	listsAliases := line.Index > 0 // version 1 lines have neither an index nor aliases
 	// Aliases are removed only if the line is certainly newer than the ledger.
 	if r.supersedesLedger(line) && listsAliases {
@@ -257,6 +262,12 @@ func (r *replay) revokeCredentials(tx *replication.Tx, id authz.AccountID, line 
 		return 0, err
 	}
 
+	var primary authz.Mailbox
+	for box := range authz.Mailboxes(tx, id) {
+		primary = box
+		break
+	}
+
 	// Times in the ledger are truncated to seconds, so a credential that seems slightly older than the line may be
 	// newer. That cannot happen if the line is known to be newer than the backup.
 	cutoff := r.actual(line.At)
@@ -272,6 +283,9 @@ func (r *replay) revokeCredentials(tx *replication.Tx, id authz.AccountID, line 
 			return 0, err
 		}
 		revoked++
+	}
+	if err := keepLastMailbox(tx, id, *line.AccountState, primary); err != nil {
+		return 0, err
 	}
 
 	// A credential that the backup lacks may have been a passkey, which access to the mailbox must not bypass.

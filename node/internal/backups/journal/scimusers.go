@@ -4,7 +4,9 @@ import (
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -62,4 +64,35 @@ func restoreLDAPUser(tx *replication.Tx, id authz.AccountID, user provisioning.U
 		return errors.Join(err, authz.PutAccount(tx, account), provisioning.PutUser(tx, id, user))
 	}
 	return nil
+}
+
+func isUnbound(tx authz.Reader, id authz.AccountID) (bool, error) {
+	match, err := provisioning.LoadMatch(tx, id)
+	return match.State != provisioning.NotCompared && match.State != provisioning.Added && match.State != provisioning.Prepared, err
+}
+
+// keepFromAdoption makes an account that was compared with LDAP after the backup need a decision. The decision itself is not
+// repeated, because that could give access.
+func keepFromAdoption(tx *replication.Tx, id authz.AccountID) error {
+	if wasCompared, err := isUnbound(tx, id); err != nil || wasCompared {
+		return err
+	}
+	return provisioning.PutMatch(tx, id, provisioning.Match{State: provisioning.NoEntry})
+}
+
+// keepLastMailbox puts back the primary mailbox of an LDAP user who has lost every address that the backup has. The user would
+// otherwise count as having left, and lose their shared folders. The address stores no mail until the next synchronisation has
+// given them their current one.
+func keepLastMailbox(tx *replication.Tx, id authz.AccountID, state accountState, primary authz.Mailbox) error {
+	if !provisioning.IsFromLDAP(state.SCIMUser) || state.Disabled || len(state.Credentials) == 0 || primary.Address == "" {
+		return nil
+	}
+	for _, err := range authz.Mailboxes(tx, id) {
+		return err
+	}
+	name := string(primary.Address)
+	records.Put(tx, provisioning.DisputeKey(name), provisioning.Dispute{Name: name, Kind: apitypes.DisputeReused, Account: id, StopsMail: true})
+	return authz.AddMailbox(tx, authz.Mailbox{
+		Address: primary.Address, Account: id, Aliases: primary.Aliases, ProvenHow: primary.ProvenHow, ProvenAt: primary.ProvenAt,
+	})
 }

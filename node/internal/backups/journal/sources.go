@@ -325,6 +325,10 @@ func accountStateLines(tx authz.Reader, id authz.AccountID) ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	state.Unbound, err = isUnbound(tx, id)
+	if err != nil {
+		return nil, err
+	}
 	state.Devices, err = deviceDigests(tx, id)
 	if err != nil {
 		return nil, err

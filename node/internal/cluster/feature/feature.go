@@ -34,6 +34,7 @@ const (
 	LDAP              Feature = "0.4.0" // neither reads the directory nor asks it for logins
 
 	AccessRequests Feature = "0.5.0" // has no form for them, and drops a request about an expired link
+	LDAPDisputes   Feature = "0.5.0" // adopts or deactivates an account that was declared local
 	Replacements   Feature = "0.5.0" // does not lead from the URL of a replaced file to the right one
 	SendAs         Feature = "0.5.0" // refuses to send a queued copy from an address that its account lacks
 )

@@ -6,8 +6,10 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/directory/ldapclient"
+	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
@@ -28,10 +30,15 @@ func (p *plan) addGroups(tx *replication.Tx, listing ldapclient.Listing) error {
 		}
 	}
 	p.groupsBefore = len(known)
+	isUsed, err := membership.GroupIsUsed(tx)
+	if err != nil {
+		return err
+	}
+	disputed := p.disputeRecreatedGroups(known, listing, isUsed)
 
 	for i, listed := range listing.Groups {
 		id := provisioning.LDAPPrefix + listed.ID
-		if listed.IsBuiltIn || seen[id] {
+		if listed.IsBuiltIn || seen[id] || disputed[id] {
 			continue
 		}
 		seen[id] = true
@@ -48,13 +55,59 @@ func (p *plan) addGroups(tx *replication.Tx, listing ldapclient.Listing) error {
 		}
 	}
 	for id, g := range known {
-		if !seen[id] {
-			p.add(deleteGroup, g.Name, func(ctx context.Context, by directory.Provisioner) error {
-				return by.DeleteGroup(ctx, g.SCIM.ID)
-			}).absentID = id
+		// A group that is in use only loses its members, so that it has its folders again if it returns.
+		staysBound := provisioning.IsFromLDAP(id) && isUsed(g)
+		if seen[id] || staysBound && drivetree.CountGroupMembers(tx, g.Ref(), 1) == 0 {
+			continue
 		}
+		p.add(deleteGroup, g.Name, func(ctx context.Context, by directory.Provisioner) error {
+			if !staysBound {
+				return by.DeleteGroup(ctx, g.SCIM.ID)
+			}
+			_, err := by.ChangeGroup(ctx, g, directory.GroupChange{Replace: true})
+			return err
+		}).absentID = id
 	}
 	return nil
+}
+
+// disputeRecreatedGroups returns the IDs of the new groups that have the name of an absent one, and might need its folders.
+// Several groups with one name are not paired.
+func (p *plan) disputeRecreatedGroups(
+	known map[string]drivetree.Group, listing ldapclient.Listing, isUsed func(drivetree.Group) bool,
+) (disputed map[string]bool) {
+	isListed := map[string]bool{}
+	added, absent := map[string][]string{}, map[string][]drivetree.Group{} // by name
+	for _, listed := range listing.Groups {
+		id, name := provisioning.LDAPPrefix+listed.ID, strings.ToLower(shortName(listed.Name))
+		if _, isKnown := known[id]; !isKnown && !isListed[id] && !listed.IsBuiltIn {
+			added[name] = append(added[name], id)
+		}
+		isListed[id] = true
+	}
+	for id, g := range known {
+		if name := strings.ToLower(g.SCIM.DisplayName); provisioning.IsFromLDAP(id) && !isListed[id] {
+			absent[name] = append(absent[name], g)
+		}
+	}
+
+	kind := apitypes.DisputeGroup
+	if p.isReloaded {
+		kind = apitypes.DisputeReloaded
+	}
+	disputed = map[string]bool{}
+	for name, groups := range absent {
+		g := groups[0]
+		if len(groups) > 1 || len(added[name]) != 1 || !p.isReloaded && !isUsed(g) {
+			continue
+		}
+		d := p.newDispute(apitypes.LDAPGroupPrefix+g.Name, kind, nil)
+		d.group = g
+		d.addEntry(added[name][0], g.SCIM.DisplayName)
+		d.Decisions = []string{apitypes.SamePerson, apitypes.NewPerson, apitypes.KeepLocal}
+		disputed[added[name][0]] = true
+	}
+	return disputed
 }
 
 // scimKey identifies a group that SCIM has provisioned until now. It is taken over or deleted, or it would keep its members.

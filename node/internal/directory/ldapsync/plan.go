@@ -20,18 +20,24 @@ import (
 const (
 	deactivate  = "deactivate"
 	release     = "release"
+	reassign    = "reassign"
 	reactivate  = "reactivate"
 	update      = "update"
+	swap        = "swap"
 	adopt       = "adopt"
 	create      = "create"
 	deleteGroup = "delete group"
 	updateGroup = "update group"
 	createGroup = "create group"
 	skip        = "skip"
+	settle      = apitypes.LDAPSettle
+	mark        = "mark" // not reported
 )
 
-// actionOrder removes access first, and changes groups once their members have accounts.
-var actionOrder = []string{deactivate, release, reactivate, update, adopt, create, deleteGroup, updateGroup, createGroup, skip}
+// actionOrder removes access first, frees addresses before they are taken, and changes groups once their members have accounts.
+var actionOrder = []string{
+	settle, deactivate, release, reassign, reactivate, update, swap, adopt, create, mark, deleteGroup, updateGroup, createGroup, skip,
+}
 
 const unconfirmed = "waiting for confirmation"
 
@@ -39,6 +45,7 @@ type change struct {
 	apitypes.LDAPChange
 	absentID     string // the external ID of a user or group that the listing lacks
 	emptiesGroup bool
+	isUrgent     bool // it follows an entry that is present, and may keep one person's mail from another's account
 	apply        func(context.Context, directory.Provisioner) error
 }
 
@@ -47,10 +54,16 @@ type plan struct {
 	changes []*change
 	members []member // for each user of the listing
 
+	stored             map[string]provisioning.Dispute // by name; those of the previous run
+	disputes           []*dispute
+	claims             map[string]*dispute // by address; those in which an entry claims one
+	isReloaded         bool
+	mayNeedAnotherPass bool // once the changes are made, a new plan may have more of them, or fewer disputes
+
 	users, groups             int // the active ones in the directory
 	usersBefore, groupsBefore int // the active ones in the ledger
 	waiting                   int
-	failure                   error // why the plan has only deactivations, if so
+	failure                   error // why the plan has only deactivations and urgent changes, if so
 }
 
 // A member is a user who can be in groups. The account of a new one is set when it is created.
@@ -60,9 +73,16 @@ type member struct {
 }
 
 func (s Service) newPlan(server provisioning.LDAPServer, listing ldapclient.Listing) (*plan, error) {
-	p := &plan{members: make([]member, len(listing.Users))}
+	p := &plan{members: make([]member, len(listing.Users)), claims: map[string]*dispute{}}
 	return p, s.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		if err := p.addUsers(tx, listing, server.GroupID); err != nil {
+		stored, storedErr := storedDisputes(tx)
+		systemSenders, sendersErr := s.Accounts.Mailboxes.SystemSenders(tx)
+		if err := errors.Join(storedErr, sendersErr); err != nil {
+			return err
+		}
+		p.stored = stored
+		users := userPlanner{plan: p, tx: tx, systemSenders: systemSenders}
+		if err := users.addUsers(listing, server.GroupID); err != nil {
 			return err
 		}
 		return p.addGroups(tx, listing)
@@ -97,16 +117,15 @@ func (p *plan) absent() map[string]bool {
 // isMany reports whether removing n of total users or groups needs confirmation.
 func isMany(n, total int) bool { return n > min(max(5, total/10), 100) || n > 1 && n >= total }
 
-// holdMassRemoval stops a plan whose listing may be incomplete. A few leavers still lose access.
+// holdMassRemoval stops a plan whose listing may be incomplete. A few leavers still lose access, and urgent changes are made.
 func (p *plan) holdMassRemoval(confirmed int) {
 	users := p.count(func(c *change) bool { return c.Action == deactivate })
 	groups := p.count(func(c *change) bool { return c.Action == deleteGroup || c.emptiesGroup })
-	if !isMany(users, p.usersBefore) && !isMany(groups, p.groupsBefore) {
+	lacksManyUsers := p.isReloaded || isMany(users, p.usersBefore)
+	if !lacksManyUsers && !isMany(groups, p.groupsBefore) {
 		return
 	}
-	isLeaver := func(c *change) bool {
-		return c.Action == deactivate && (c.absentID == "" || !isMany(users, p.usersBefore))
-	}
+	isLeaver := func(c *change) bool { return c.Action == deactivate && (c.absentID == "" || !lacksManyUsers) }
 	holdsAll := isMany(p.count(isLeaver), p.usersBefore)
 	waiting := users + groups
 	if !holdsAll {
@@ -116,7 +135,7 @@ func (p *plan) holdMassRemoval(confirmed int) {
 		return
 	}
 	for _, c := range p.changes {
-		if holdsAll || !isLeaver(c) {
+		if !c.isUrgent && (holdsAll || !isLeaver(c)) {
 			c.Problem = cmp.Or(c.Problem, unconfirmed)
 		}
 	}
@@ -159,16 +178,20 @@ func (c *change) run(ctx context.Context, by directory.Provisioner) error {
 func (p *plan) summarise(state *provisioning.LDAPState) {
 	state.Error = ""
 	state.Users, state.Groups, state.Waiting = p.users, p.groups, p.waiting
-	state.Conflicts = p.count(func(c *change) bool { return c.Action != skip && c.Problem != "" && c.Problem != unconfirmed })
+	state.Conflicts = p.count(func(c *change) bool {
+		return c.Action != skip && c.Action != settle && c.Problem != "" && c.Problem != unconfirmed
+	})
 }
 
 func (p *plan) report() (changes []apitypes.LDAPChange) {
 	for _, c := range p.changes {
-		changes = append(changes, c.LDAPChange)
+		if c.Action != mark {
+			changes = append(changes, c.LDAPChange)
+		}
 	}
 	slices.SortFunc(changes, func(a, b apitypes.LDAPChange) int {
 		return cmp.Or(slices.Index(actionOrder, a.Action)-slices.Index(actionOrder, b.Action), cmp.Compare(a.Name, b.Name),
 			cmp.Compare(a.Problem, b.Problem))
 	})
-	return changes
+	return slices.CompactFunc(changes, func(a, b apitypes.LDAPChange) bool { return a == b && a.Action == update })
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/directory/ldapclient"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -24,6 +25,7 @@ import (
 const (
 	syncInterval  = 90 * time.Second // from the end of one run to the start of the next
 	renewInterval = syncInterval / 3
+	maxPasses     = 20 // in one run
 )
 
 var (
@@ -59,8 +61,9 @@ func (s Service) checkDue(tx *replication.Tx) error {
 }
 
 type runOptions struct {
-	isRequested bool // it need not be due
-	confirmed   int  // the number of removals to allow
+	isRequested bool        // it need not be due
+	confirmed   int         // the number of removals to allow
+	settlement  *settlement // optional
 	progress    func(percent int)
 }
 
@@ -84,6 +87,7 @@ func (s Service) run(ctx context.Context, o runOptions) (status apitypes.LDAPSta
 	})
 	status = c.status()
 	status.Changes = p.report()
+	status.Disputes = describeDisputes(p.disputeRecords())
 	return status, err
 }
 
@@ -114,42 +118,107 @@ func (s Service) planAndApply(ctx context.Context, c connection, o runOptions) (
 		}
 	})
 
-	p, err := s.readPlan(ctx, c.server)
+	checkRun := func(tx authz.Reader) error {
+		_, err := stateOfRun(tx, c.state.Run)
+		return err
+	}
+	var settled []*change
+	if o.settlement != nil {
+		var err error
+		settled, err = s.settle(ctx, &c.server, o.settlement, checkRun)
+		if err != nil {
+			return nil, err
+		}
+	}
+	by := s.NewProvisioner("LDAP", checkRun)
+	p, err := s.converge(ctx, c.server, by, o)
 	if err != nil {
 		return nil, err
 	}
-	// A paged search is not a snapshot, and can miss an entry that is being moved.
-	if absent := p.absent(); len(absent) > 0 {
-		if p, err = s.readPlan(ctx, c.server); err != nil {
-			return nil, err
-		}
-		p.changes = slices.DeleteFunc(p.changes, func(c *change) bool { return c.absentID != "" && !absent[c.absentID] })
-	}
-	p.holdMassRemoval(o.confirmed)
-	err = p.apply(ctx, s.NewProvisioner("LDAP", func(tx authz.Reader) error {
-		_, err := stateOfRun(tx, c.state.Run)
-		return err
-	}), o.progress)
-	if p.failure != nil && p.waiting > 0 {
+	p.changes = append(p.changes, settled...)
+	switch {
+	case p.failure != nil && p.isReloaded:
+		p.failure = errhint.Add(errkind.Invalidf("the directory seems to have been reloaded: the admitted group and many users have new IDs"),
+			`"valise ldap" lists them; if they are the same people, run "valise ldap --settle same reloaded"`)
+	case p.failure != nil && p.waiting > 0:
 		p.failure = fmt.Errorf(`%w; %d users have left, and keep their access until you run "valise ldap --confirm %[2]d"`, p.failure, p.waiting)
 	}
-	return p, cmp.Or(err, p.failure)
+	return p, cmp.Or(p.saveDisputes(ctx, by), p.failure)
 }
 
-func (s Service) readPlan(ctx context.Context, server provisioning.LDAPServer) (*plan, error) {
+// converge applies plans for one listing until nothing waits for another change. It returns the last plan, with the changes
+// that the earlier ones have made.
+func (s Service) converge(ctx context.Context, server provisioning.LDAPServer, by directory.Provisioner, o runOptions) (*plan, error) {
+	replan, err := s.readConfirmed(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	var made []*change
+	for pass := 1; ; pass++ {
+		p, err := replan()
+		if err != nil {
+			return nil, err
+		}
+		p.holdMassRemoval(o.confirmed)
+		if err := p.apply(ctx, by, o.progress); err != nil {
+			return nil, err
+		}
+		succeeded := slices.DeleteFunc(slices.Clone(p.changes), func(c *change) bool { return c.Problem != "" })
+		if !p.mayNeedAnotherPass || len(succeeded) == 0 || pass == maxPasses {
+			p.changes = append(p.changes, made...)
+			return p, nil
+		}
+		made = append(made, succeeded...)
+	}
+}
+
+// A planner compares one listing with the current ledger.
+type planner func() (*plan, error)
+
+// readConfirmed returns a planner that removes only what two listings lack. A paged search is not a snapshot, and can miss an
+// entry that is being moved.
+func (s Service) readConfirmed(ctx context.Context, server provisioning.LDAPServer) (planner, error) {
+	replan, err := s.read(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	next, err := replan()
+	if err != nil {
+		return nil, err
+	}
+	absent := next.absent()
+	if len(absent) > 0 {
+		next = nil
+		if replan, err = s.read(ctx, server); err != nil {
+			return nil, err
+		}
+	}
+	return func() (p *plan, err error) {
+		if p, next = next, nil; p != nil {
+			return p, nil
+		}
+		p, err = replan()
+		p.changes = slices.DeleteFunc(p.changes, func(c *change) bool { return c.absentID != "" && !absent[c.absentID] })
+		return p, err
+	}, nil
+}
+
+func (s Service) read(ctx context.Context, server provisioning.LDAPServer) (planner, error) {
 	listing, listErr := s.list(ctx, &server)
 	switch {
 	case listErr == nil:
-		return s.newPlan(server, listing)
+		return func() (*plan, error) { return s.newPlan(server, listing) }, nil
 	case !errors.Is(listErr, errNoGroup):
 		return nil, listErr
 	}
-	// Without the group, nobody can be admitted, but the listing still shows who has left.
+	// Without the group, nobody can be admitted, but the listing still shows who has left, and who has which address.
 	server.GroupID = ""
-	p, err := s.newPlan(server, listing)
-	p.changes = slices.DeleteFunc(p.changes, func(c *change) bool { return c.Action != deactivate })
-	p.failure = listErr
-	return p, err
+	return func() (*plan, error) {
+		p, err := s.newPlan(server, listing)
+		p.changes = slices.DeleteFunc(p.changes, func(c *change) bool { return c.Action != deactivate && !c.isUrgent })
+		p.failure = listErr
+		return p, err
+	}, nil
 }
 
 // list reads the directory, and completes the server's BaseDN and GroupID.

@@ -44,6 +44,11 @@ func (s Service) Status(context.Context) (status apitypes.LDAPStatus, err error)
 		c, err := loadConnection(tx)
 		status = c.status()
 		status.Tests = s.tests.report(c.server)
+		if err != nil || !c.server.IsConnected() {
+			return err
+		}
+		disputes, err := provisioning.Disputes(tx)
+		status.Disputes = describeDisputes(disputes)
 		return err
 	})
 	return status, err

@@ -91,6 +91,7 @@ func (s Service) preview(c connection, listing ldapclient.Listing, confirmed int
 	p.summarise(&c.state)
 	status := c.status()
 	status.Changes = p.report()
+	status.Disputes = describeDisputes(p.disputeRecords())
 	return status, nil
 }
 
@@ -124,6 +125,9 @@ func (s Service) disconnect(ctx context.Context, r apitypes.LDAPRequest) (apityp
 		adminlog.Record(tx, event)
 		return records.RequireKind(tx, provisioning.LDAPServerKey)
 	})
+	if err == nil {
+		err = s.dropDisputes(ctx)
+	}
 	if err != nil {
 		return apitypes.LDAPStatus{}, records.WithHint(err)
 	}

@@ -125,6 +125,7 @@ func TestActiveDirectory(t *testing.T) {
 		s.wantSync("")
 	})
 
+	t.Run("a shared mailbox", func(t *testing.T) { testSharedMailbox(t, dc) })
 	t.Run("logins", func(t *testing.T) { testWindowsLogins(t, dc) })
 
 	t.Run("guesses on two nodes lock no account", func(t *testing.T) {
@@ -214,8 +215,7 @@ func TestReusedAddressesAndAliases(t *testing.T) {
 	s.send(ldap.request)
 	first := s.account("sales").Account
 	ldap.apply(replace("cn=ann,BASE", "mail", "ann@example.org") + replace("cn=bob,BASE", "mail", "bob@example.org", "sales@example.org"))
-	s.wantSync("update ann")
-	s.wantSync("update bob")
+	s.wantSync("update ann, update bob")
 	nodetest.WantEqual(t, "the alias's owner", s.account("sales").Account, s.account("bob").Account)
 
 	// Only an operator knows whether a new entry is the same person.
@@ -223,7 +223,6 @@ func TestReusedAddressesAndAliases(t *testing.T) {
 	s.wantSync("deactivate ann, create ann!")
 	s.wantLogin("ann", false)
 	must.Value[api.AccountStatus](t)(s.Admin().ChangeAccount(t.Context(), api.ChangeAccountRequest{Account: first, Status: "active"}))
-	s.wantSync("release ann, create ann!")
 	s.wantSync("adopt ann")
 	s.wantLogin("ann", true)
 

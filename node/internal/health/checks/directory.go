@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/disputetext"
 )
 
-// directory reports the servers that this node cannot use. It calls the synchronisation good only if there are none.
+// directory reports the servers that this node cannot use. It calls the synchronisation good only if there are none,
+// and nothing is disputed.
 func (s State) directory() (findings []apitypes.Finding) {
 	failed := slices.DeleteFunc(slices.Clone(s.LDAP.Tests), func(t apitypes.LDAPServerTest) bool { return t.Problem == "" })
 	level, why := apitypes.Warning, "logins on this node depend on the other servers"
@@ -20,10 +23,32 @@ func (s State) directory() (findings []apitypes.Finding) {
 		findings = append(findings, subject{check: "ldap", target: test.URL}.finding(level, "this node cannot check passwords: "+test.Problem,
 			why, cmp.Or(test.Hint, "check that the server is running, and that this node can reach it")))
 	}
-	if f := s.synchronisation(); len(failed) == 0 || f.Level == apitypes.Warning || f.Level == apitypes.Failure {
+	for _, disputes := range s.LDAP.DisputesByKind() {
+		findings = append(findings, disputeFinding(disputes))
+	}
+	f := s.synchronisation()
+	isExplained := s.LDAP.IsReloaded() && !s.LDAP.Rejected // the remedy for a mass removal would deactivate everyone
+	if len(findings) == 0 || f.Level != apitypes.Good && !isExplained {
 		findings = append(findings, f)
 	}
 	return findings
+}
+
+// disputeFinding lists the disputes of one kind. Each kind has its own finding, so that one does not hide the alert of another.
+func disputeFinding(disputes []apitypes.LDAPDispute) apitypes.Finding {
+	text, level := disputetext.Describe(disputes), apitypes.Warning
+	if disputes[0].Kind == apitypes.DisputeReloaded {
+		level = apitypes.Failure
+	}
+	lines := []string{text.Summary}
+	for _, d := range disputes[:min(len(disputes), MaxListed)] {
+		lines = append(lines, disputetext.Item(d))
+	}
+	if more := len(disputes) - MaxListed; more > 0 {
+		lines = append(lines, fmt.Sprintf(`and %d more, which "valise ldap" lists`, more))
+	}
+	return subject{check: "ldap dispute", target: disputes[0].Kind, clusterWide: true}.finding(level, strings.Join(lines, "\n"),
+		text.Effect, text.Remedy)
 }
 
 // synchronisation tolerates a short outage.
@@ -44,7 +69,7 @@ func (s State) synchronisation() apitypes.Finding {
 	case s.Now.Sub(ldap.Synced) > maxAge:
 		return subj.finding(apitypes.Failure, cmp.Or(ldap.Error, "the directory has not been synchronised for over five minutes"),
 			"users may be unable to log in, and those who have left keep their access", `run "valise ldap --sync" for details`)
-	case ldap.Conflicts > 0:
+	case ldap.Conflicts > 0 && !slices.ContainsFunc(ldap.Disputes, func(d apitypes.LDAPDispute) bool { return d.StopsMail }):
 		return subj.finding(apitypes.Warning, "some changes in the directory cannot be applied",
 			"users or groups are missing or out of date", `run "valise ldap --sync" to list them`)
 	case ldap.Error != "":

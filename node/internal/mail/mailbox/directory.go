@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
@@ -157,6 +158,9 @@ func (d Directory) Vouched(ctx context.Context, login, _ string) (mailgw.Sender,
 	if err != nil {
 		return mailgw.Sender{}, fmt.Errorf("%w: %w", mailgw.ErrNotYours, err)
 	}
+	if sender, isDisputed := d.Mailboxes.disputedSender(address); isDisputed {
+		return sender, nil
+	}
 
 	var box authz.Mailbox
 	err = d.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -186,6 +190,9 @@ func mailboxOf(tx *replication.Tx, sender mailgw.Sender, text string) (authz.Mai
 	address, err := authz.ParseAddress(text)
 	if err != nil {
 		return authz.Mailbox{}, fmt.Errorf("%w: %w", mailgw.ErrNotYours, err)
+	}
+	if mailhooks.IsDisputed(sender.Account) { // its mail server has accepted the login, and there is no account to check
+		return authz.Mailbox{Address: address}, nil
 	}
 
 	account, err := authz.LoadAccount(tx, authz.AccountID(sender.Account))

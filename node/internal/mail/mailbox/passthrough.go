@@ -55,6 +55,11 @@ func (p PassThrough) Owner(ctx context.Context, login mailgw.Login) (mailgw.Send
 	if err != nil {
 		return mailgw.Sender{}, mailgw.ErrBadCredentials
 	}
+	if sender, isDisputed := p.Mailboxes.disputedSender(address); isDisputed {
+		sender.LogIn = string(address)
+		sender.Own = true
+		return sender, nil
+	}
 
 	var box authz.Mailbox
 	err = p.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {

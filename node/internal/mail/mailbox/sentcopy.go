@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
@@ -98,7 +99,7 @@ func (m *Mailboxes) sentFolder(
 	folder.Password = hop.Password
 	err = m.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		box, err := authz.MailboxOf(tx, account, address)
-		if err != nil {
+		if err != nil && !mailhooks.IsDisputed(string(account)) { // which has only its domain's settings
 			return err
 		}
 		if box.IMAP != "" && (!passThrough || sameHost(box.NextHop, hop.Addr)) {

@@ -7,6 +7,9 @@
 //	n i d l                                  LDAPServer
 //	n i d t                                  LDAPState
 //	n i d f <account>                        LDAPFailures
+//	n i d c <account>                        Match
+//	n i d a <hash of address>                LocalAddress
+//	n i d x <name>                           Dispute
 package provisioning
 
 import (
@@ -59,6 +62,10 @@ type User struct {
 	Removed bool            `cbor:"10,keyasint,omitempty"`
 	// LogonNames, also from LDAP, are in lower case. They can pass to another person, so they identify nobody.
 	LogonNames []string `cbor:"11,keyasint,omitempty"`
+	// Previous lists the latest primary addresses that LDAP has replaced. It may give them to someone else.
+	Previous []authz.Address `cbor:"12,keyasint,omitempty"`
+	// HasLeft means that LDAP has disabled the user, or removed them while they had access, and has not enabled them since.
+	HasLeft bool `cbor:"13,keyasint,omitempty"`
 	replication.Unknown
 }
 

@@ -38,6 +38,7 @@ maximiliane.schwarzenberger-lichtenstein@example.org;Maximiliane Schwarzenberger
 	u.WaitForText("The import is complete")
 	u.checkView("users-imported")
 	u.checkPage("users-invite", "/people/invite")
+	u.checkPage("users-disputes", "/people/disputes")
 	u.Open(u.site + "/drive")
 	u.WaitForText("connect your computer and phone")
 	u.checkLayouts(u.axe, "drive-unused")

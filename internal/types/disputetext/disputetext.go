@@ -1,0 +1,102 @@
+// Package disputetext explains disputes with an LDAP directory to operators, for "valise ldap" and "valise check".
+package disputetext
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/valise-mail/valise/internal/format/shelltext"
+	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+)
+
+// A Text describes the disputes of one kind. Each part is a clause without a full stop.
+type Text struct{ Summary, Effect, Remedy string }
+
+const (
+	stopsMail    = "mail from and to these addresses keeps its attachments, or is refused if links are required"
+	keepsAccess  = "these accounts keep working, even if their users have left"
+	sameOrNew    = `for the same person, run "valise ldap --settle same ITEM"; for someone else, run "valise ldap --settle new ITEM"`
+	leaveAddress = `to leave the address where it is, run "valise ldap --settle local ITEM"`
+)
+
+var texts = map[string]Text{
+	apitypes.DisputeReloaded: {
+		"many users have a new ID in the directory, which seems to have been reloaded",
+		"they cannot log in with their password, but their devices and mail keep working",
+		`if they are the same people, run "valise ldap --settle same reloaded"`,
+	},
+	apitypes.DisputeReused: {
+		"an entry in the directory has the address of another user's account", stopsMail, sameOrNew + "; " + leaveAddress,
+	},
+	apitypes.DisputeNewEntry: {
+		"an entry in the directory has the address of an account that it does not manage", stopsMail, sameOrNew + "; " + leaveAddress,
+	},
+	apitypes.DisputeShared: {
+		"several users in the directory have the same address", stopsMail, "remove it from all but one of them; " + leaveAddress,
+	},
+	apitypes.DisputeGroup: {
+		"a new group in the directory has the name of a deleted one",
+		"its members do not get the folders of the deleted group",
+		`to give them those, run "valise ldap --settle same ITEM"; otherwise, run "valise ldap --settle new ITEM"`,
+	},
+	apitypes.DisputeDisabled: {
+		"an account belongs to a disabled entry in the directory",
+		"the links of these accounts keep working",
+		`for a former user, run "valise ldap --settle same ITEM"; for a shared mailbox, run "valise ldap --settle local ITEM"`,
+	},
+	apitypes.DisputeNotAdmitted: {
+		"an account belongs to an entry outside the admitted group",
+		"these accounts keep working until their entry is disabled or deleted",
+		`add the user to that group; to deactivate the account, run "valise ldap --settle same ITEM"; ` +
+			`to keep it, run "valise ldap --settle local ITEM"`,
+	},
+	apitypes.DisputeNoEntry: {
+		"an account has no entry in the directory", keepsAccess,
+		`for a former user, run "valise account disable ITEM"; to keep the account, run "valise ldap --settle local ITEM"`,
+	},
+}
+
+// Describe explains some disputes of one kind. The remedy names the item if there is only one.
+func Describe(disputes []apitypes.LDAPDispute) Text {
+	first := disputes[0]
+	text, isKnown := texts[first.Kind]
+	if !isKnown { // it is from a later release
+		return Text{first.Kind, "these items need a decision", `run "valise ldap" on an upgraded node`}
+	}
+	if len(disputes) > 1 {
+		if strings.Contains(text.Remedy, "ITEM") {
+			text.Remedy += fmt.Sprintf("; to settle all of them at once, use %s as ITEM", first.Kind)
+		}
+		return text
+	}
+
+	// Offer only what is possible for this item.
+	var options []string
+	for option := range strings.SplitSeq(text.Remedy, "; ") {
+		_, command, isDecision := strings.Cut(option, "--settle ")
+		decision, _, _ := strings.Cut(command, " ")
+		if !isDecision || slices.Contains(first.Decisions, decision) {
+			options = append(options, strings.ReplaceAll(option, "ITEM", shelltext.Argument(first.Name)))
+		}
+	}
+	text.Remedy = cmp.Or(strings.Join(options, "; "), `run "valise ldap --sync"`)
+	return text
+}
+
+// Item returns one line about a dispute.
+func Item(d apitypes.LDAPDispute) string {
+	var names []string
+	if d.AccountName != "" {
+		names = append(names, "account: "+d.AccountName)
+	}
+	if len(d.Entries) > 0 && !strings.HasPrefix(d.Name, apitypes.LDAPGroupPrefix) {
+		names = append(names, "directory: "+strings.Join(d.Entries, ", "))
+	}
+	if len(names) == 0 {
+		return i18n.Printable(d.Name)
+	}
+	return i18n.Printable(d.Name + " (" + strings.Join(names, "; ") + ")")
+}
