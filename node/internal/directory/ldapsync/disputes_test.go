@@ -23,6 +23,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -305,8 +306,17 @@ func TestRestoreKeepsBindingsApart(t *testing.T) {
 	s.wantDisputes("")
 	s.settle(apitypes.KeepLocal, "cat@example.org")
 	ldap.apply(remove("cn=cat,BASE") + personAt("newcomer", "cat"))
+	// A restored node cannot synchronise until it has the new password.
+	ldap.apply(replace("cn=valise,BASE", "userPassword", "changed") + replace("cn=valise,BASE", "pwdReset"))
 	f.EachRestore(func(restored *nodetest.Node) {
 		s := site{t, restored}
+		must.OK(t, restored.Cluster.Ledger.View(func(tx *replication.Tx) error {
+			hasLeft, err := authz.HasLeft(tx, authz.AccountID(bob))
+			nodetest.WantEqual(t, "a user who has swapped counts as having left", hasLeft, false)
+			nodetest.WantEqual(t, "their old address stores mail", !provisioning.IsContested(tx, "bob@example.org"), false)
+			return err
+		}))
+		s.send(apitypes.LDAPRequest{Password: "changed"})
 		s.wantDisputes("new-entry cat")
 		nodetest.WantEqual(t, "the accounts", s.account("ann").Account+" "+s.account("bob").Account, bob+" "+string(ann.ID))
 		nodetest.WantEqual(t, "a membership", nodetest.Employee{T: t, Node: restored, ID: authz.AccountID(bob)}.RightIn(folder.ID), "read")
