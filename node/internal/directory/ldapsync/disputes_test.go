@@ -108,10 +108,10 @@ func TestDisputedAddressStoresNoMail(t *testing.T) {
 	s.settle(apitypes.NewPerson, " Ann@Example.org")
 	s.wantDisputes("")
 	must.OK(t, s.mailFile(address))
-	for account, want := range map[string]bool{leaver: false, address: true, "bob@example.org": true} {
-		paths := strings.Join(nodetest.DrivePaths(t, s.Node, account), " ")
-		nodetest.WantEqual(t, "a file in the drive of "+account, strings.Contains(paths, "contract.pdf"), want)
+	for _, account := range []string{address, "bob@example.org"} {
+		nodetest.Eventually(t, "a file in the drive of "+account, func() bool { return len(nodetest.DrivePaths(t, s.Node, account)) == 1 })
 	}
+	nodetest.WantEqual(t, "the bytes in the leaver's account", s.accountByID(leaver).Stored, 0)
 }
 
 func TestOldAddressPassesOnWithoutItsLinks(t *testing.T) {
@@ -274,6 +274,7 @@ func testSharedMailbox(t *testing.T, dc *server) {
 	dc.apply(replace("cn=user40,BASE", "userAccountControl", "514") + replace("cn=user41,BASE", "userAccountControl", "514"))
 	s, _ := newSite(t)
 	shared, former := nodetest.NewEmployee(t, s.Node, "user40"), nodetest.NewEmployee(t, s.Node, "user41")
+	nodetest.NewEmployee(t, s.Node, "user42") // deactivating all accounts would need a confirmation
 	file := former.Save("", "a.txt", "text")
 	sharedLink, formerLink := shared.NewLink(shared.Save("", "a.txt", "text").ID, api.Terms{}), former.NewLink(file.ID, api.Terms{})
 	s.send(dc.request)
