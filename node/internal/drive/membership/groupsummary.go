@@ -75,7 +75,9 @@ func loadGroupUses(tx authz.Reader) (groupUses, error) {
 // GroupIsUsed returns a function that reports whether a share or a setting refers to a group. It is valid as long as tx.
 func GroupIsUsed(tx authz.Reader) (func(drivetree.Group) bool, error) {
 	uses, err := loadGroupUses(tx)
-	return func(g drivetree.Group) bool { return uses.hasSettings(g.Ref()) || drivetree.GroupHasShares(tx, g.Ref()) }, err
+	return func(g drivetree.Group) bool {
+		return uses.hasSettings(g.Ref()) || drivetree.GroupHasShares(tx, g.Ref())
+	}, err
 }
 
 // hasSettings reports whether a mail rule or the sharing policy has a reference, even if its group no longer exists.
