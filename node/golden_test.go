@@ -306,6 +306,7 @@ func TestGoldenLDAPRecords(t *testing.T) {
 			Name: "ann@example.org", Kind: "reused", Account: "a", Entries: []string{"ldap:2"}, EntryNames: []string{"Ann"},
 			Decisions: []string{"same"}, StopsMail: true, AccountName: "Li",
 		}},
+		{"duplicate", provisioning.Dispute{Name: "ann@example.org", Kind: "new-entry", EntryAccount: "li@example.org"}},
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -251,7 +252,11 @@ func (auth *Authenticator) admit(
 	if changed && auth.config.Reevaluated != nil {
 		auth.config.Reevaluated(tx, a, provider)
 	}
-	if err == nil && !created && before.ID == "" && auth.config.LinkedByEmail != nil {
+	isLinked := err == nil && !created && before.ID == ""
+	if isLinked && provisioning.IsContested(tx, identity.Email) { // the error discards the link
+		return authz.Account{}, false, authz.ErrAddressHasAccount
+	}
+	if isLinked && auth.config.LinkedByEmail != nil {
 		auth.config.LinkedByEmail(tx, a.ID, provider)
 	}
 	return a, created, err

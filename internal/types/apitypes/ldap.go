@@ -93,6 +93,8 @@ type LDAPDispute struct {
 	Entries     []string `json:"entries,omitempty"` // the names of the entries that claim it
 	Decisions   []string `json:"decisions"`         // the possible ones
 	StopsMail   bool     `json:"stops_mail,omitempty"`
+	// EntryAccount is the address of the entry's own account, if one person may have both.
+	EntryAccount string `json:"entry_account,omitempty"`
 }
 
 // CompareLDAPDisputes orders disputes by kind, the most urgent first, and then by name.

@@ -68,13 +68,18 @@ func Describe(disputes []apitypes.LDAPDispute) Text {
 	}
 	if len(disputes) > 1 {
 		if strings.Contains(text.Remedy, "ITEM") {
-			text.Remedy += fmt.Sprintf("; to settle all of them at once, use %s as ITEM", first.Kind)
+			text.Remedy += fmt.Sprintf("; with --settle, the ITEM %s stands for all of them", first.Kind)
 		}
 		return text
 	}
 
 	// Offer only what is possible for this item.
 	var options []string
+	if first.EntryAccount != "" {
+		options = append(options, fmt.Sprintf(
+			`for the same person, run "valise account merge --yes --into %s %s" and then "valise ldap --sync"`,
+			shelltext.Argument(first.EntryAccount), shelltext.Argument(first.Name)))
+	}
 	for option := range strings.SplitSeq(text.Remedy, "; ") {
 		_, command, isDecision := strings.Cut(option, "--settle ")
 		decision, _, _ := strings.Cut(command, " ")
@@ -94,6 +99,9 @@ func Item(d apitypes.LDAPDispute) string {
 	}
 	if len(d.Entries) > 0 && !strings.HasPrefix(d.Name, apitypes.LDAPGroupPrefix) {
 		names = append(names, "directory: "+strings.Join(d.Entries, ", "))
+	}
+	if d.EntryAccount != "" {
+		names = append(names, "that user's account: "+d.EntryAccount)
 	}
 	if len(names) == 0 {
 		return i18n.Printable(d.Name)

@@ -14,7 +14,7 @@ func TestRemedyHasOnlyPossibleCommands(t *testing.T) {
 	if !strings.Contains(remedy, `"valise ldap --settle new ann@example.org"`) || strings.Contains(remedy, "--settle same") {
 		t.Errorf("for one item, got %s", remedy)
 	}
-	if remedy := Describe([]apitypes.LDAPDispute{d, d}).Remedy; !strings.Contains(remedy, "use reused as ITEM") {
+	if remedy := Describe([]apitypes.LDAPDispute{d, d}).Remedy; !strings.Contains(remedy, "the ITEM reused stands for all") {
 		t.Errorf("for two items, got %s", remedy)
 	}
 }

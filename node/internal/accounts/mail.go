@@ -129,7 +129,7 @@ func MayMailFirstPassword(tx *replication.Tx, id authz.AccountID) bool {
 	account, accountErr := authz.LoadAccount(tx, id)
 	restored, restoredErr := links.LoadRestored(tx)
 	ldap, ldapErr := provisioning.LoadLDAPServer(tx)
-	mayHaveNewOwner := account.AddressUntrusted || len(account.Former) > 0 || restored.AwaitsJournal()
+	mayHaveNewOwner := account.AddressUntrusted || len(account.Former) > 0 || restored.AwaitsJournal() || hasContestedAddress(tx, id)
 	for box, err := range authz.Mailboxes(tx, id) {
 		bypassesDirectory := ldap.IsConnected() && box.ProvenHow == authz.ByServer && !account.Provisioned
 		return errors.Join(accountErr, restoredErr, ldapErr, err) == nil && !mayHaveNewOwner && !bypassesDirectory
@@ -137,7 +137,7 @@ func MayMailFirstPassword(tx *replication.Tx, id authz.AccountID) bool {
 	return false
 }
 
-// hasContestedAddress reports whether someone else may be reading the mailbox to which a password reset would go.
+// hasContestedAddress reports whether someone else may be reading the mailbox to which a link for a new password would go.
 func hasContestedAddress(tx authz.Reader, id authz.AccountID) bool {
 	for first, err := range authz.Mailboxes(tx, id) {
 		return err != nil || provisioning.IsContested(tx, first.Address)

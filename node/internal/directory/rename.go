@@ -6,6 +6,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/accounts"
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -48,7 +49,7 @@ func (s Service) mergeAtLogin(ctx context.Context, provider string, identity aut
 	var account authz.Account
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		p, err := authz.LoadProvider(tx, provider)
-		if err != nil || !p.LinkByEmail || !identity.Verified {
+		if err != nil || !p.LinkByEmail || !identity.Verified || provisioning.IsContested(tx, identity.Email) {
 			return err
 		}
 		account, err = authz.AccountOfIdentity(tx, identity)

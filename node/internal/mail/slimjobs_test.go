@@ -416,6 +416,7 @@ func TestSlimStopsBeforeDeletingWhenTheAccountChanges(t *testing.T) {
 		apitypes.SlimOnHold: func(o slimOperator, _ nodetest.Employee) {
 			nodetest.ChangeHold(o.t, o.node, apitypes.HoldRequest{Of: annAddress, Why: "a dispute"})
 		},
+		apitypes.SlimUnavailable: func(o slimOperator, _ nodetest.Employee) { nodetest.Contest(o.t, o.node, annAddress) },
 		apitypes.SlimInactive: func(o slimOperator, ann nodetest.Employee) {
 			nodetest.Offboard(o.t, ann, o.addUser("bob"), apitypes.KeepLinks)
 		},

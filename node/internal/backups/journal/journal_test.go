@@ -137,6 +137,9 @@ func TestGoldenJournal(t *testing.T) {
 		{"journal-2.txt", 2, version2Sample()},
 		{"journal-2-groups.txt", 2, []Entry{{At: directorySample()[0].At, Index: 100, Group: "sales", GroupName: "Trade", PermanentID: "Sales"}}},
 		{"journal-2-directory.txt", 2, directorySample()},
+		{"journal-2-unbound.txt", 2, []Entry{{Index: 100, Account: "account", AccountState: &accountState{
+			Credentials: []string{"cd"}, SCIMUser: "ldap:entry", Unbound: true,
+		}}}},
 		{"journal-2-versions.txt", 2, versionsSample()},
 		{"journal-2-filed.txt", 2, []Entry{{At: directorySample()[0].At, Index: 100, LinkFiled: &filing.Record{
 			Grant: "0001", From: "file", To: "copy", Number: 2, By: "account",

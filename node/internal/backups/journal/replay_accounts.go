@@ -167,7 +167,7 @@ func (r *replay) applyAccountLine(tx *replication.Tx, id authz.AccountID, line E
 		return 0, err
 	}
 	if state.Unbound {
-		if err := keepFromAdoption(tx, id); err != nil {
+		if err := r.keepFromAdoption(tx, id, state); err != nil {
 			return 0, err
 		}
 	}

@@ -73,7 +73,13 @@ func isUnbound(tx authz.Reader, id authz.AccountID) (bool, error) {
 
 // keepFromAdoption makes an account that was compared with LDAP after the backup need a decision. The decision itself is not
 // repeated, because that could give access.
-func keepFromAdoption(tx *replication.Tx, id authz.AccountID) error {
+func (r *replay) keepFromAdoption(tx *replication.Tx, id authz.AccountID, state accountState) error {
+	if provisioning.IsFromLDAP(state.SCIMUser) { // only a provisional binding has a Match
+		if !r.isUnchangedSinceRestore(tx, provisioning.MatchKey(id)) {
+			return nil
+		}
+		return provisioning.PutMatch(tx, id, provisioning.Match{State: provisioning.Disabled, Entry: state.SCIMUser})
+	}
 	if wasCompared, err := isUnbound(tx, id); err != nil || wasCompared {
 		return err
 	}

@@ -126,6 +126,9 @@ func (p *userPlanner) disputeClaim(c claim, kind string) {
 	}
 	d.addEntry(e.id, e.name)
 	d.givesAccess = e.hasAccess()
+	if kind == apitypes.DisputeNewEntry && e.account != nil && holder.entry == nil && !c.isTag {
+		d.EntryAccount = e.account.Address
+	}
 
 	isInUse := holder != nil && holder.entry != nil && holder.entry.isActive
 	if isInUse && holder.entry.lists(c.address) {
@@ -158,7 +161,7 @@ func conflictText(d *dispute) string {
 		return "several users in the directory have this address"
 	case d.Kind == apitypes.DisputeReused && d.allows(apitypes.SamePerson) && d.holder.Removed && d.holder.Account.Deactivated:
 		return fmt.Sprintf(`it belongs to a user who was removed from the directory; if the same person has returned, run `+
-			`"valise account enable %s"`, shelltext.Argument(d.Name))
+			`"valise account enable %s", and then "valise ldap --sync"`, shelltext.Argument(d.Name))
 	}
 	return "it belongs to another account"
 }

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -101,11 +102,22 @@ func storedDisputes(tx *replication.Tx) (map[string]provisioning.Dispute, error)
 	return byName, err
 }
 
+// currentDisputes omits the stored disputes that have ended since the last run, because their account was disabled,
+// merged or deleted.
+func currentDisputes(tx authz.Reader) ([]provisioning.Dispute, error) {
+	disputes, err := provisioning.Disputes(tx)
+	return slices.DeleteFunc(disputes, func(d provisioning.Dispute) bool {
+		account, err := authz.LoadAccount(tx, d.Account)
+		isAboutAccess := d.Kind == apitypes.DisputeNoEntry || d.Kind == apitypes.DisputeNotAdmitted
+		return err == nil && (!account.Deleted.IsZero() || isAboutAccess && !account.CanLogIn())
+	}), err
+}
+
 func describeDisputes(disputes []provisioning.Dispute) (described []apitypes.LDAPDispute) {
 	for _, d := range disputes {
 		described = append(described, apitypes.LDAPDispute{
 			Name: d.Name, Kind: d.Kind, Account: string(d.Account), AccountName: d.AccountName,
-			Entries: d.EntryNames, Decisions: d.Decisions, StopsMail: d.StopsMail,
+			Entries: d.EntryNames, Decisions: d.Decisions, StopsMail: d.StopsMail, EntryAccount: string(d.EntryAccount),
 		})
 	}
 	slices.SortFunc(described, apitypes.CompareLDAPDisputes)

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/disputetext"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
 	"github.com/valise-mail/valise/node/internal/health/checks"
@@ -163,6 +164,12 @@ func TestEarlierAccountsAreListedOnce(t *testing.T) {
 	s.wantDisputes("")
 	form = url.Values{"decision": {"local"}, "item": {"bob@example.org"}, "confirmed": {"1"}}
 	console.Do(http.MethodPost, "/people/disputes", form).WantText("is not disputed")
+
+	// The remedy for a former user takes effect at once.
+	late := nodetest.NewHostedSender(t, s.Node, "late")
+	s.wantDisputes("no-entry late")
+	late.ChangeAccount(api.ChangeAccountRequest{Status: "disabled"})
+	nodetest.WantEqual(t, "the check is quiet before the next run", s.isQuiet(), true)
 
 	// A local account is not adopted.
 	ldap.apply(personAt("newcomer", "sam"))
@@ -322,4 +329,40 @@ func TestRestoreKeepsBindingsApart(t *testing.T) {
 		nodetest.WantEqual(t, "the accounts", s.account("ann").Account+" "+s.account("bob").Account, bob+" "+string(ann.ID))
 		nodetest.WantEqual(t, "a membership", nodetest.Employee{T: t, Node: restored, ID: authz.AccountID(bob)}.RightIn(folder.ID), "read")
 	})
+}
+
+func TestRestoreKeepsADisabledEntryDisputed(t *testing.T) {
+	t.Parallel()
+	ldap := startOpenLDAP(t, person("ann")+person("bob"))
+	ldap.apply(replace("cn=bob,BASE", "shadowExpire", "1"))
+	f := nodetest.NewRestoreFixture(t)
+	f.DirectoryAddr = strings.TrimPrefix(ldap.request.URLs[0], "ldap://")
+	nodetest.NewEmployee(t, f.Node, "ann")
+	nodetest.NewEmployee(t, f.Node, "bob")
+	f.Backup()
+
+	f.Advance(2 * time.Second)
+	s := site{t, f.Node}
+	s.send(ldap.request)
+	s.wantDisputes("disabled bob")
+	f.EachRestore(func(restored *nodetest.Node) {
+		s := site{t, restored}
+		s.send(ldap.request)
+		s.wantDisputes("disabled bob")
+	})
+}
+
+func TestUserWithTwoAccountsIsToldToMergeThem(t *testing.T) {
+	t.Parallel()
+	ldap := startOpenLDAP(t, person("ann")+person("bob"))
+	s, _ := newSite(t)
+	s.send(ldap.request)
+	second := nodetest.NewEmployee(t, s.Node, "taylor")
+	second.Save("", "a.txt", "text")
+	s.wantDisputes("")
+	ldap.apply(replace("cn=ann,BASE", "mail", second.Address))
+	s.wantDisputes("new-entry taylor")
+	if remedy := disputetext.Describe(s.disputes()).Remedy; !strings.Contains(remedy, "merge --yes --into ann@example.org taylor@example.org") {
+		t.Errorf("got the remedy %s", remedy)
+	}
 }

@@ -47,7 +47,7 @@ func (s Service) Status(context.Context) (status apitypes.LDAPStatus, err error)
 		if err != nil || !c.server.IsConnected() {
 			return err
 		}
-		disputes, err := provisioning.Disputes(tx)
+		disputes, err := currentDisputes(tx)
 		status.Disputes = describeDisputes(disputes)
 		return err
 	})

@@ -69,7 +69,7 @@ func (a Admin) Settle(ctx context.Context, r apitypes.LDAPSettlement, progress f
 
 // choose resolves the items, each of which is a name or a kind of dispute.
 func (s *settlement) choose(tx *replication.Tx, items []string) error {
-	stored, err := provisioning.Disputes(tx)
+	stored, err := currentDisputes(tx)
 	if err != nil {
 		return err
 	}

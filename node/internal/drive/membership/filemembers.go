@@ -180,6 +180,9 @@ func (c *fileMemberChange) set(tx authz.ReadWriter, g drivetree.Grantee) error {
 
 	existing := c.existing(tx, g)
 	if len(existing) == 0 {
+		if err := checkUncontested(tx, authz.Address(g.Name)); err != nil {
+			return err
+		}
 		c.added = append(c.added, g)
 	}
 	for _, old := range existing {

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -132,6 +133,15 @@ func checkGroup(tx authz.Reader, name string) error {
 	return nil
 }
 
+// checkUncontested refuses a new member whose account may not be that of the person who was meant.
+func checkUncontested(tx authz.Reader, address authz.Address) error {
+	if provisioning.IsContested(tx, address) {
+		return errhint.Add(errkind.Invalidf("two people in your organisation's directory claim the address %s", address),
+			"ask your administrator to settle this, and then share again")
+	}
+	return nil
+}
+
 // withoutAccount returns the members that are not one of an account's addresses.
 func withoutAccount(tx authz.Reader, members []drivetree.Invitation, account authz.AccountID) []drivetree.Invitation {
 	return slices.DeleteFunc(slices.Clone(members), func(m drivetree.Invitation) bool {
@@ -180,21 +190,22 @@ func invite(
 		return nil
 	}
 
-	notice := drivetree.Notice{Drive: folder, To: invitation.Address, By: actor.Account, At: actor.At}
+	isMember := drivetree.RightOf(tx, driveview.AccountAt(tx, invitation.Address), folder) != driveview.NoRight
+	isNew := !isMember && !drivetree.IsInvited(tx, folder, invitation.Address)
+	if isNew {
+		if err := checkUncontested(tx, invitation.Address); err != nil {
+			return err
+		}
+		drivetree.QueueNotice(tx, drivetree.Notice{Drive: folder, To: invitation.Address, By: actor.Account, At: actor.At})
+	}
+
 	box, err := authz.FindMailbox(tx, invitation.Address)
 	if errors.Is(err, authz.ErrNotFound) {
-		if !drivetree.IsInvited(tx, folder, invitation.Address) {
-			drivetree.QueueNotice(tx, notice)
-		}
 		drivetree.Invite(tx, folder, invitation)
 		return nil
 	}
 	if err != nil {
 		return err
-	}
-
-	if drivetree.RightOf(tx, box.Account, folder) == driveview.NoRight && !drivetree.IsInvited(tx, folder, invitation.Address) {
-		drivetree.QueueNotice(tx, notice)
 	}
 	return drivetree.AddMember(tx, folder, drivetree.Member{
 		Account: box.Account,

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/mail/slim/imapslim"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
@@ -78,6 +79,10 @@ func (a Admin) checkAllowed(tx *replication.Tx, box authz.Mailbox, mode apitypes
 	operatorUnslims := a.By == "" && mode == apitypes.ModeUnslim
 	if current.Account != box.Account && (current.Account != "" || !operatorUnslims) {
 		return blocked(apitypes.SlimInactive, errkind.Invalidf("%s was removed from its account", box.Address), "")
+	}
+	if !operatorUnslims && provisioning.IsContested(tx, box.Address) {
+		return blocked(apitypes.SlimUnavailable, errkind.Invalidf("two people in the directory claim %s", box.Address),
+			`"valise ldap" shows how to settle this`)
 	}
 	account, err := authz.LoadAccount(tx, box.Account)
 	if err != nil {

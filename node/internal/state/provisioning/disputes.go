@@ -98,6 +98,8 @@ type Dispute struct {
 	Decisions   []string        `cbor:"6,keyasint,omitempty"` // the possible ones
 	StopsMail   bool            `cbor:"7,keyasint,omitempty"` // the address does not identify one person
 	AccountName string          `cbor:"8,keyasint,omitempty"`
+	// EntryAccount is the primary address of the entry's own account, if one person may have both.
+	EntryAccount authz.Address `cbor:"9,keyasint,omitempty"`
 	replication.Unknown
 }
 
