@@ -307,6 +307,7 @@ func TestGoldenLDAPRecords(t *testing.T) {
 			Decisions: []string{"same"}, StopsMail: true, AccountName: "Li",
 		}},
 		{"duplicate", provisioning.Dispute{Name: "ann@example.org", Kind: "new-entry", EntryAccount: "li@example.org"}},
+		{"inactive", provisioning.Dispute{Name: "ann@example.org", Kind: "reused", AccountAddress: "li@example.org", IsInactive: true}},
 	})
 }
 

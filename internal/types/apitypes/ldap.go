@@ -95,6 +95,9 @@ type LDAPDispute struct {
 	StopsMail   bool     `json:"stops_mail,omitempty"`
 	// EntryAccount is the address of the entry's own account, if one person may have both.
 	EntryAccount string `json:"entry_account,omitempty"`
+	// AccountAddress is the primary address of Account, unless that is Name.
+	AccountAddress string `json:"account_address,omitempty"`
+	IsInactive     bool   `json:"inactive,omitempty"` // Account is not active
 }
 
 // CompareLDAPDisputes orders disputes by kind, the most urgent first, and then by name.

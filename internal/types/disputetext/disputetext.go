@@ -16,9 +16,10 @@ import (
 type Text struct{ Summary, Effect, Remedy string }
 
 const (
-	stopsMail    = "mail from and to these addresses keeps its attachments, or is refused if links are required"
+	stopsMail = "the new users cannot log in, and attachments in mail from or to these addresses are not replaced with links; " +
+		"if links are required, that mail is refused"
 	keepsAccess  = "these accounts keep working, even if their users have left"
-	sameOrNew    = `for the same person, run "valise ldap --settle same ITEM"; for someone else, run "valise ldap --settle new ITEM"`
+	sameOrNew    = `if it is the same person, run "valise ldap --settle same ITEM"; if it is someone else, run "valise ldap --settle new ITEM"`
 	leaveAddress = `to leave the address where it is, run "valise ldap --settle local ITEM"`
 )
 
@@ -32,7 +33,7 @@ var texts = map[string]Text{
 		"an entry in the directory has the address of another user's account", stopsMail, sameOrNew + "; " + leaveAddress,
 	},
 	apitypes.DisputeNewEntry: {
-		"an entry in the directory has the address of an account that it does not manage", stopsMail, sameOrNew + "; " + leaveAddress,
+		"an entry in the directory has the address of an account that the directory does not manage", stopsMail, sameOrNew + "; " + leaveAddress,
 	},
 	apitypes.DisputeShared: {
 		"several users in the directory have the same address", stopsMail, "remove it from all but one of them; " + leaveAddress,
@@ -68,7 +69,7 @@ func Describe(disputes []apitypes.LDAPDispute) Text {
 	}
 	if len(disputes) > 1 {
 		if strings.Contains(text.Remedy, "ITEM") {
-			text.Remedy += fmt.Sprintf("; with --settle, the ITEM %s stands for all of them", first.Kind)
+			text.Remedy += fmt.Sprintf(`. Replace ITEM with one of those listed, or after --settle with "%s" for all of them`, first.Kind)
 		}
 		return text
 	}
@@ -77,7 +78,7 @@ func Describe(disputes []apitypes.LDAPDispute) Text {
 	var options []string
 	if first.EntryAccount != "" {
 		options = append(options, fmt.Sprintf(
-			`for the same person, run "valise account merge --yes --into %s %s" and then "valise ldap --sync"`,
+			`if it is the same person, run "valise account merge --yes --into %s %s" and then "valise ldap --sync"`,
 			shelltext.Argument(first.EntryAccount), shelltext.Argument(first.Name)))
 	}
 	for option := range strings.SplitSeq(text.Remedy, "; ") {
@@ -94,8 +95,8 @@ func Describe(disputes []apitypes.LDAPDispute) Text {
 // Item returns one line about a dispute.
 func Item(d apitypes.LDAPDispute) string {
 	var names []string
-	if d.AccountName != "" {
-		names = append(names, "account: "+d.AccountName)
+	if account := describeAccount(d); account != "" {
+		names = append(names, "account: "+account)
 	}
 	if len(d.Entries) > 0 && !strings.HasPrefix(d.Name, apitypes.LDAPGroupPrefix) {
 		names = append(names, "directory: "+strings.Join(d.Entries, ", "))
@@ -107,4 +108,18 @@ func Item(d apitypes.LDAPDispute) string {
 		return i18n.Printable(d.Name)
 	}
 	return i18n.Printable(d.Name + " (" + strings.Join(names, "; ") + ")")
+}
+
+func describeAccount(d apitypes.LDAPDispute) string {
+	var facts []string
+	if d.AccountName != "" {
+		facts = append(facts, d.AccountName)
+	}
+	if d.AccountAddress != "" {
+		facts = append(facts, "now "+d.AccountAddress)
+	}
+	if d.IsInactive {
+		facts = append(facts, "disabled")
+	}
+	return strings.Join(facts, ", ")
 }

@@ -195,7 +195,10 @@ func (c *ldapCall) print(s apitypes.LDAPStatus) {
 		for _, d := range disputes {
 			fmt.Fprintf(c.Stdout, "  %s\n", disputetext.Item(d))
 		}
-		fmt.Fprintf(c.Advice(), "Meanwhile, %s.\nTo settle this: %s.\n", text.Effect, text.Remedy)
+		fmt.Fprintf(c.Advice(), "Until you decide, %s.\nTo settle this: %s.\n", text.Effect, text.Remedy)
+	}
+	if c.decision == apitypes.NewPerson {
+		fmt.Fprintln(c.Advice(), `Previous accounts keep their files. "valise account list" shows their IDs for "valise account offboard".`)
 	}
 	if c.request.DryRun {
 		fmt.Fprintln(c.Stdout, "This was a preview. Nothing has been changed.")

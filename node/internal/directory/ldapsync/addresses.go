@@ -3,11 +3,9 @@ package ldapsync
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/directory"
 	"github.com/valise-mail/valise/node/internal/state/provisioning"
@@ -156,14 +154,11 @@ func (p *userPlanner) disputeClaim(c claim, kind string) {
 }
 
 func conflictText(d *dispute) string {
-	switch {
-	case d.Kind == apitypes.DisputeShared:
-		return "several users in the directory have this address"
-	case d.Kind == apitypes.DisputeReused && d.allows(apitypes.SamePerson) && d.holder.Removed && d.holder.Account.Deactivated:
-		return fmt.Sprintf(`it belongs to a user who was removed from the directory; if the same person has returned, run `+
-			`"valise account enable %s", and then "valise ldap --sync"`, shelltext.Argument(d.Name))
+	const text = "not done, because the address is disputed"
+	if d.Kind == apitypes.DisputeReused && d.allows(apitypes.SamePerson) && d.holder.Removed && d.holder.Account.Deactivated {
+		return text + `. Do not run "valise account enable" for it unless the same person has returned, because they get its files`
 	}
-	return "it belongs to another account"
+	return text
 }
 
 // addSwaps plans the changes of users who wait for each other's primary address. Any other chain resolves from its end, one

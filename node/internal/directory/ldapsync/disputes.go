@@ -30,6 +30,10 @@ func (p *plan) newDispute(name, kind string, holder *account) *dispute {
 	if holder != nil {
 		d.Account = holder.Account.ID
 		d.AccountName = holder.Account.Name
+		d.IsInactive = !holder.isActive()
+		if string(holder.Address) != name {
+			d.AccountAddress = holder.Address
+		}
 	}
 	p.disputes = append(p.disputes, d)
 	return d
@@ -118,6 +122,7 @@ func describeDisputes(disputes []provisioning.Dispute) (described []apitypes.LDA
 		described = append(described, apitypes.LDAPDispute{
 			Name: d.Name, Kind: d.Kind, Account: string(d.Account), AccountName: d.AccountName,
 			Entries: d.EntryNames, Decisions: d.Decisions, StopsMail: d.StopsMail, EntryAccount: string(d.EntryAccount),
+			AccountAddress: string(d.AccountAddress), IsInactive: d.IsInactive,
 		})
 	}
 	slices.SortFunc(described, apitypes.CompareLDAPDisputes)

@@ -94,7 +94,7 @@ func (s *settlement) choose(tx *replication.Tx, items []string) error {
 		}
 		allowed := slices.DeleteFunc(slices.Clone(matches), func(d provisioning.Dispute) bool { return !slices.Contains(d.Decisions, s.decision) })
 		if len(allowed) == 0 {
-			return errhint.Add(errkind.Invalidf("%s cannot be settled as %q", item, s.decision),
+			return errhint.Add(errkind.Invalidf("%s cannot be settled as %q%s", item, s.decision, whyNot(matches[0], s.decision)),
 				"choose "+strings.Join(matches[0].Decisions, " or ")+", or correct the directory")
 		}
 		for _, d := range allowed {
@@ -105,6 +105,19 @@ func (s *settlement) choose(tx *replication.Tx, items []string) error {
 		}
 	}
 	return nil
+}
+
+// whyNot returns the end of a sentence that refuses a decision. It is empty unless one of the usual reasons applies.
+func whyNot(d provisioning.Dispute, decision string) string {
+	switch {
+	case len(d.Entries) > 1:
+		return ", because several entries have the address"
+	case decision == apitypes.SamePerson && d.EntryAccount != "":
+		return ", because that user already has the account " + string(d.EntryAccount)
+	case d.StopsMail && !d.IsInactive && d.Kind != apitypes.DisputeNewEntry:
+		return ", because its account belongs to an active user"
+	}
+	return ""
 }
 
 // chooseUndisputed lets an operator make a bound account or group local, and undo that for an address. An administrator

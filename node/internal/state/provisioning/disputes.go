@@ -100,6 +100,9 @@ type Dispute struct {
 	AccountName string          `cbor:"8,keyasint,omitempty"`
 	// EntryAccount is the primary address of the entry's own account, if one person may have both.
 	EntryAccount authz.Address `cbor:"9,keyasint,omitempty"`
+	// AccountAddress is the primary address of Account, unless that is Name.
+	AccountAddress authz.Address `cbor:"10,keyasint,omitempty"`
+	IsInactive     bool          `cbor:"11,keyasint,omitempty"` // Account is not active
 	replication.Unknown
 }
 
