@@ -71,6 +71,7 @@ func (n *Node) openAuthenticator() error {
 		Provider:             n.accounts.Provider,
 		Registered:           n.accounts.Registered,
 		Reevaluated:          n.accounts.RecordAdmissionChange,
+		IsContested:          provisioning.IsContested,
 		LinkedByEmail:        n.accounts.RecordLinkByEmail,
 		SyncGroups:           n.directoryService().SyncLogin,
 		Audit:                n.accounts.OperatorActions,

@@ -13,7 +13,6 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/authz/login"
-	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -253,7 +252,7 @@ func (auth *Authenticator) admit(
 		auth.config.Reevaluated(tx, a, provider)
 	}
 	isLinked := err == nil && !created && before.ID == ""
-	if isLinked && provisioning.IsContested(tx, identity.Email) { // the error discards the link
+	if isLinked && auth.config.IsContested != nil && auth.config.IsContested(tx, identity.Email) { // the error discards the link
 		return authz.Account{}, false, authz.ErrAddressHasAccount
 	}
 	if isLinked && auth.config.LinkedByEmail != nil {

@@ -80,6 +80,8 @@ type Config struct {
 	// Reevaluated records, in the same transaction, that a provider's admission rules changed an account's roles
 	// or suspended or readmitted it. nil: nothing is recorded.
 	Reevaluated func(tx authz.ReadWriter, a authz.Account, provider string)
+	// IsContested, if set, reports whether two people claim an address, so that it must not link an account.
+	IsContested func(tx authz.Reader, address authz.Address) bool
 	// LinkedByEmail, if set, records in the same transaction that a first login linked an existing account.
 	LinkedByEmail func(tx authz.ReadWriter, id authz.AccountID, provider string)
 	// SyncGroups, if set, updates a user's groups from a provider's claims. If it fails, so does the login.
