@@ -14,7 +14,6 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/export"
 	"github.com/valise-mail/valise/node/internal/backups/restore"
@@ -76,6 +75,9 @@ func (c Config) restore(ctx context.Context, o RestoreOptions, isTest bool) (Res
 	if err == nil && isTest && (len(restored.Damaged) > 0 || restored.Lacking > 0) {
 		err = restore.DamageError(restored)
 	}
+	if err == nil && isTest && restored.SkippedChanges != nil {
+		err = fmt.Errorf("the changes after %s cannot be restored: %w", restored.At.UTC().Format(time.RFC3339), restored.SkippedChanges)
+	}
 	return restored, backups.Hint(source.RecordFailure(err))
 }
 
@@ -127,7 +129,6 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 		return nil, errors.New("a restore test has no network access")
 	}
 
-	o.At = backup.Selector{Number: header.State}
 	o.Lost = o.Lost && o.Journal == nil && !o.JournalFromBackup
 	if o.Progress == nil {
 		o.Progress = func(api.BackupProgress) {}
@@ -157,7 +158,7 @@ func RunRestoreTest(ctx context.Context, scratch string, o RestoreOptions) (back
 	if err == nil && restored.SavedJournal != "" { // last, because it deletes files
 		err = n.replaySavedJournal(ctx, restored.SavedJournal)
 	}
-	return header.At, read, err
+	return restored.At, read, err
 }
 
 func (n *Node) replaySavedJournal(ctx context.Context, path string) error {

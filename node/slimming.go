@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -15,6 +16,9 @@ func (n *Node) newSlimmingService() *slim.Service {
 		Mailboxes: n.mailboxes,
 		IsBackedUp: func(tx *replication.Tx, at time.Time, index uint64) bool {
 			return backups.Contains(tx, at, index, n.cluster.Now())
+		},
+		AwaitBackup: func(ctx context.Context, key []byte, onWait func()) error {
+			return n.backups.AwaitScheduledBackup(ctx, key, onWait)
 		},
 		Archive: func() archive.Config {
 			current, _ := n.settings.get()

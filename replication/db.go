@@ -55,6 +55,7 @@ type DB struct {
 	applied     indexWait // lets callers wait until an index is applied
 	missed      missedChanges
 	watchers    watchers
+	recorders   recorders
 	lastLeader  atomic.Pointer[cachedLeader]
 	reruns      atomic.Uint64 // Updates run again after a conflict
 	slowdown    atomic.Int64  // see extended
@@ -225,6 +226,7 @@ func (db *DB) leaderReadyLoop() {
 // onApplied is called by the state machine when a batch of entries has become visible.
 func (db *DB) onApplied(index uint64, changed []changedKey, ownAttempts []proposalResult) {
 	db.watchers.notify(changed)
+	db.recorders.add(changed)
 	db.reportOutcomes(ownAttempts)
 	db.applied.advanceTo(index)
 }
@@ -232,6 +234,7 @@ func (db *DB) onApplied(index uint64, changed []changedKey, ownAttempts []propos
 // onSnapshotInstalled is called by the state machine when a snapshot has replaced the state.
 func (db *DB) onSnapshotInstalled(index uint64, ownAttempts []proposalResult) {
 	db.watchers.resetAll()
+	db.recorders.skipTo(index)
 	db.reportOutcomes(ownAttempts)
 	db.applied.advanceTo(index)
 }

@@ -40,13 +40,15 @@ func openBucket(ctx context.Context, cfg objectstore.Config) (*Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Target{storage: bucket{ctx, objects}, name: objects.Location().String(), remote: true}, nil
+	return &Target{storage: bucket{ctx: ctx, objects: objects}, name: objects.Location().String(), remote: true}, nil
 }
 
 // A bucket implements storage in an object store.
 type bucket struct {
 	ctx     context.Context
 	objects *objectstore.Bucket
+
+	listed map[string][]objectstore.Object // see withListedVersions
 }
 
 // errProtected means that the credentials or an object lock prevent a deletion.
@@ -118,12 +120,16 @@ func (b bucket) hide(name string) error {
 // removeVersions deletes each version by its ID, oldest first. A plain deletion would only hide the data in a
 // versioned bucket, even under an object lock, and deletion receipts would then omit a generation that still exists.
 func (b bucket) removeVersions(name string) error {
-	versions, err := b.objects.Versions(b.ctx, name)
-	if errors.Is(err, objectstore.ErrUnsupported) {
-		return b.objects.Delete(b.ctx, name)
-	}
-	if err != nil {
-		return err
+	versions, isListed := b.listed[name]
+	if !isListed {
+		var err error
+		versions, err = b.objects.Versions(b.ctx, name)
+		if errors.Is(err, objectstore.ErrUnsupported) {
+			return b.objects.Delete(b.ctx, name)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	for _, v := range slices.Backward(versions) {
 		if v.Key != name {
@@ -134,6 +140,19 @@ func (b bucket) removeVersions(name string) error {
 		}
 	}
 	return nil
+}
+
+// withListedVersions returns a bucket that removes each of the present files under prefix with one request.
+func (b bucket) withListedVersions(prefix string) (bucket, error) {
+	versions, err := b.objects.Versions(b.ctx, prefix)
+	if errors.Is(err, objectstore.ErrUnsupported) || errors.Is(err, objectstore.ErrDenied) {
+		return b, nil
+	}
+	b.listed = map[string][]objectstore.Object{}
+	for _, v := range versions {
+		b.listed[v.Key] = append(b.listed[v.Key], v)
+	}
+	return b, err
 }
 
 func (b bucket) create(name string, spool folder) (pendingFile, error) {

@@ -30,6 +30,10 @@ func TestBucket(t *testing.T) {
 	run("faults", server.NewBucket, testBucketFaults)
 	run("traffic", server.NewBucket, testBucketTraffic)
 	run("shared metadata", server.NewBucket, testBucketSharedMetadata)
+	run("change sets", server.NewVersionedBucket, func(t *testing.T, _ *s3test.Bucket, target *Target) { playChanges(t, target, 1, 2) })
+	run("content of change sets", server.NewBucket, func(t *testing.T, _ *s3test.Bucket, target *Target) {
+		testGenerationReusesChangeSets(t, target)
+	})
 	run("resume", server.NewBucket, testBucketResume)
 	run("an outage is not damage", server.NewBucket, testBucketOutage)
 	run("concurrent runs", server.NewBucket, testBucketConcurrentRuns)

@@ -30,6 +30,11 @@ func carPath(n uint64) string { return blocksDir + "/" + carName(n) }
 // firstCARAfter returns the lowest number for the CAR files of a run that starts from the given generation.
 func firstCARAfter(generation uint64) uint64 { return generation << 32 }
 
+// followerCARs is the offset from firstCARAfter at which the files of change sets begin. Runs use the numbers below it.
+const followerCARs = 1 << 31
+
+func isFollowerCAR(number uint64) bool { return number&followerCARs != 0 }
+
 func parseCARPath(name string) (uint64, bool) {
 	stem, ok := strings.CutSuffix(strings.TrimPrefix(name, blocksDir+"/"), ".car")
 	if !ok || len(stem) != 16 {

@@ -39,7 +39,7 @@ func (w *writer) commit(ctx context.Context) error {
 	if err := errors.Join(context.Cause(ctx), w.index.fatal.err()); err != nil {
 		return err
 	}
-	if err := w.publish(); err != nil {
+	if err := w.cfg.Publish(w.publish); err != nil {
 		return err
 	}
 

@@ -139,7 +139,7 @@ func (w *writer) classify(want []cid.Cid) (toFetch, storedManifests []cid.Cid, e
 		if err != nil {
 			return nil, nil, err
 		}
-		if !ok {
+		if !ok || !w.has(loc) {
 			if !slices.Contains(toFetch, c) { // a file may contain the same block twice
 				toFetch = append(toFetch, c)
 			}
@@ -166,6 +166,11 @@ func (w *writer) classify(want []cid.Cid) (toFetch, storedManifests []cid.Cid, e
 		}
 	}
 	return toFetch, storedManifests, nil
+}
+
+// has reports whether the state may use a location. The index of a Follower also has blocks of files that were pruned.
+func (w *writer) has(loc location) bool {
+	return !w.isFollower || w.car != nil && loc.car == w.car.number || loc.offset+int64(loc.length) <= w.carSizes[loc.car]
 }
 
 // fetch adds blocks from the source to the folder and calls onBlock for each. It skips those that are
@@ -272,6 +277,11 @@ func (w *writer) markLive(c cid.Cid, loc location) error {
 	w.summary.Blocks++
 	w.summary.Bytes += int64(loc.length)
 	w.liveBytes[loc.car] += int64(loc.length)
+	if w.isFollower { // its index is too large to scan for each change set
+		if err := w.index.putLocation(loc, c.Bytes()); err != nil {
+			return err
+		}
+	}
 	return w.index.putBlock(c, w.gen, loc)
 }
 
@@ -358,12 +368,29 @@ func (w *writer) finishCAR() error {
 	return w.awaitUploads(0)
 }
 
+// Each change set with new content adds a CAR file. Every run lists all of them, so the small ones are combined once there are
+// many.
+const (
+	smallCARSize = 4 << 20
+	maxSmallCARs = 2000
+)
+
 // repack moves the live blocks out of CAR files that are less than half live, or whose size on disk differs from the
 // recorded size. Unreadable blocks stay in place, so that Verify reports them.
 func (w *writer) repack() error {
 	toRepack := make(map[uint64]bool)
+	var small []uint64
 	for n, size := range w.carSizes {
-		if live := w.liveBytes[n]; live > 0 && (live < size/2 || w.resized[n]) {
+		live := w.liveBytes[n]
+		if live > 0 && (live < size/2 || w.resized[n]) {
+			toRepack[n] = true
+		}
+		if live > 0 && size < smallCARSize && isFollowerCAR(n) {
+			small = append(small, n)
+		}
+	}
+	if len(small) > maxSmallCARs {
+		for _, n := range small {
 			toRepack[n] = true
 		}
 	}

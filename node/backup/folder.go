@@ -69,22 +69,23 @@ func (f folder) lock() (io.Closer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock %s: is another backup writing to it? %w", f.dir, err)
 	}
+	isOfRun := func(name string) bool { return !isUnfinishedFollowerCAR(name) } // change sets are written without the lock
 	for _, prefix := range []string{statePrefix, blocksDir + "/", repairsDir + "/"} {
-		if err := f.cleanUp(prefix); err != nil {
+		if err := f.cleanUp(prefix, isOfRun); err != nil {
 			return nil, errors.Join(err, lock.Close())
 		}
 	}
 	return lock, nil
 }
 
-// cleanUp removes the unfinished files of a run that was killed, and makes its last renames and removals durable.
-func (f folder) cleanUp(prefix string) error {
+// cleanUp removes the selected unfinished files of a writer that was killed, and makes its last renames and removals durable.
+func (f folder) cleanUp(prefix string, selected func(name string) bool) error {
 	files, err := f.list(prefix)
 	if err != nil {
 		return err
 	}
 	for _, file := range files {
-		if strings.HasSuffix(file.name, unfinishedSuffix) {
+		if strings.HasSuffix(file.name, unfinishedSuffix) && selected(file.name) {
 			if err := f.fs.Remove(f.path(file.name)); err != nil {
 				return err
 			}

@@ -66,11 +66,17 @@ type Inventory struct {
 	Unreadable []uint64
 
 	Condition Condition
+
+	// OldestChanges is the header of the oldest change set, or nil. If that is damaged, only State is set.
+	OldestChanges *Header
 }
 
 // Inventory lists the target's generations. It returns ErrNone if there are none, and ErrDamaged if none is readable.
 func (t *Target) Inventory() (Inventory, error) {
 	inventory, _, err := t.survey()
+	if err == nil {
+		inventory.OldestChanges, err = t.oldestChanges()
+	}
 	return inventory, err
 }
 

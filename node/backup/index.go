@@ -196,6 +196,21 @@ func (i *index) each(from, to []byte, fn func(key, value []byte) error) (err err
 	return it.Error()
 }
 
+// yieldEach is each for an iterator.
+func (i *index) yieldEach(from, to []byte, yield func(key, value []byte) bool) error {
+	stop := errors.New("stop iteration")
+	err := i.each(from, to, func(key, value []byte) error {
+		if !yield(key, value) {
+			return stop
+		}
+		return nil
+	})
+	if errors.Is(err, stop) {
+		return nil
+	}
+	return err
+}
+
 // eachCID calls fn for the CID of every key with a prefix. Keys that fn adds are not visited.
 func (i *index) eachCID(prefix byte, fn func(cid.Cid) error) error {
 	return i.each([]byte{prefix}, []byte{prefix + 1}, func(key, _ []byte) error {

@@ -92,7 +92,7 @@ func (w *writer) lockLike(b bucket, ledger objectstore.Object) error {
 // filesSince returns the files that the new generation needs, except for its ledger file and those that done covers.
 func (w *writer) filesSince(done lockRecord, segments []segment) (names []string) {
 	for car := range w.liveBytes {
-		if car >= firstCARAfter(done.Generation) {
+		if car >= firstCARAfter(done.Generation) || w.fromChanges[car] {
 			names = append(names, carPath(car))
 		}
 	}

@@ -51,7 +51,7 @@ func (b *Backup) readSelected(ctx context.Context, want *cid.Set, fn func(blocks
 	}
 	files := carCache{target: b.target}
 	defer files.close()
-	return b.target.visitState(b.Header.State, visitor{
+	return b.visitBlocks(visitor{
 		lostLocations: func(piece, error) error { return nil },
 		block: func(loc location, c cid.Cid) error {
 			if err := context.Cause(ctx); err != nil || !want.Has(c) {

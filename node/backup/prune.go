@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 )
 
@@ -96,16 +97,22 @@ func (t *Target) prune(policy Retention) (result Pruned, err error) {
 	newest := inventory.Newest().State
 	// If the newest generation is damaged, a run in progress may have started from an older one.
 	if len(inventory.Unreadable) == 0 && !inventory.Newest().damaged {
-		result.Bytes, err = t.pruneCARs(newest, cars)
+		result.Bytes, err = t.pruneCARs(inventory.Newest(), cars)
 	}
-	return result, errors.Join(err, t.pruneCompanions(newest, kept), t.pruneJournal(), t.pruneConditions())
+	var listErr error
+	result.Remaining.OldestChanges, listErr = t.oldestChanges()
+	return result, errors.Join(err, listErr, t.pruneCompanions(newest, kept), t.pruneJournal(), t.pruneConditions())
 }
 
-// pruneCARs removes the CAR files that no generation uses, and returns their size. It spares the files that were
-// written after the newest generation, because a run that is in progress or will be resumed needs them.
-func (t *Target) pruneCARs(newest uint64, cars map[uint64][]uint64) (int64, error) {
+// pruneCARs removes the superseded change sets and the CAR files that nothing uses, and returns the size of the latter. It
+// spares the files that were written after the newest generation, because change sets and an unfinished run need them.
+func (t *Target) pruneCARs(newest Header, cars map[uint64][]uint64) (int64, error) {
+	ofChanges, err := t.pruneChanges(newest)
+	if err != nil {
+		return 0, err
+	}
 	used := map[uint64]bool{}
-	for _, numbers := range cars {
+	for _, numbers := range append(slices.Collect(maps.Values(cars)), ofChanges) {
 		for _, number := range numbers {
 			used[number] = true
 		}
@@ -119,7 +126,7 @@ func (t *Target) pruneCARs(newest uint64, cars map[uint64][]uint64) (int64, erro
 		return 0, err
 	}
 	files = append(files, repairs...)
-	return t.removeExcept(files, func(f fileInfo) bool { return used[f.number] || f.number >= firstCARAfter(newest) })
+	return t.removeExcept(files, func(f fileInfo) bool { return used[f.number] || f.number >= firstCARAfter(newest.State) })
 }
 
 // pruneCompanions removes the refs files and supplements of the generations that are gone.

@@ -23,6 +23,7 @@ type Backup struct {
 	target    *Target
 	rawHeader []byte
 	version   byte
+	changes   laterChanges // see IncludeChanges
 }
 
 // Open finds the newest state in dir and verifies the checksum of its ledger file. It returns ErrNone if there is no
@@ -56,14 +57,16 @@ func (t *Target) Open(at Selector) (*Backup, error) {
 }
 
 // Check returns ErrKeys unless k contains every secret that the organisation had at the time of the backup.
-func (b *Backup) Check(k Keys) error {
-	if k.Cluster != b.Header.Cluster {
+func (b *Backup) Check(k Keys) error { return b.Header.checkKeys(k) }
+
+func (h Header) checkKeys(k Keys) error {
+	if k.Cluster != h.Cluster {
 		return fmt.Errorf("the keys belong to cluster %s, but the backup to cluster %s: %w",
-			k.Cluster, b.Header.Cluster, ErrKeys)
+			k.Cluster, h.Cluster, ErrKeys)
 	}
 
 	have := k.Checks()
-	for _, want := range b.Header.Secrets {
+	for _, want := range h.Secrets {
 		i := slices.IndexFunc(have, func(c SecretCheck) bool { return c.Kind == want.Kind && c.Epoch == want.Epoch })
 		if i < 0 {
 			return fmt.Errorf("the keys file was exported before %s key %d was created: %w", want.Kind, want.Epoch, ErrKeys)
@@ -77,6 +80,13 @@ func (b *Backup) Check(k Keys) error {
 
 // Ledger calls fn for each ledger entry in key order. The arguments are valid only during the call.
 func (b *Backup) Ledger(k Keys, fn func(key, value []byte) error) error {
+	if len(b.changes.sets) > 0 {
+		return b.changedLedger(k, fn)
+	}
+	return b.generationLedger(k, fn)
+}
+
+func (b *Backup) generationLedger(k Keys, fn func(key, value []byte) error) error {
 	secret, ok := k.secret("content", b.Header.KeyEpoch)
 	if !ok {
 		return fmt.Errorf("content key %d: %w", b.Header.KeyEpoch, ErrKeys)
@@ -154,7 +164,7 @@ func (b *Backup) readBlocks(
 		}
 		return err
 	}
-	return b.target.visitState(b.Header.State, visitor{
+	return b.visitBlocks(visitor{
 		block:         onBlock,
 		piece:         checkLedger,
 		lostLocations: func(_ piece, cause error) error { return onDamaged(cause) },
@@ -188,7 +198,7 @@ func (b *Backup) View(k Keys, scratchFS vfs.FS, scratch string, fn func(*View) e
 			return err
 		}
 
-		err = b.target.visitState(b.Header.State, visitor{
+		err = b.visitBlocks(visitor{
 			block: func(loc location, c cid.Cid) error { return i.putBlock(c, 0, loc) },
 			// A block that cannot be found without its location is reported when it is requested.
 			lostLocations: func(piece, error) error { return nil },
@@ -197,7 +207,7 @@ func (b *Backup) View(k Keys, scratchFS vfs.FS, scratch string, fn func(*View) e
 			return err
 		}
 		err = fn(v)
-		return cmp.Or(v.err(), err)
+		return cmp.Or(v.Err(), err)
 	})
 }
 
@@ -207,7 +217,8 @@ func (v *View) fail(cause error) {
 	v.readErr.CompareAndSwap(nil, &err)
 }
 
-func (v *View) err() error {
+// Err returns the first read error.
+func (v *View) Err() error {
 	if err := v.readErr.Load(); err != nil {
 		return *err
 	}
@@ -220,7 +231,7 @@ func (v *View) Get(key []byte) ([]byte, bool) {
 	if err != nil {
 		v.fail(err)
 	}
-	if v.err() != nil {
+	if v.Err() != nil {
 		return nil, false
 	}
 	return value, ok
@@ -233,14 +244,10 @@ func (v *View) Scan(from, to []byte) iter.Seq2[[]byte, []byte] {
 		if to != nil {
 			end = append([]byte{prefixLedger}, to...)
 		}
-		stop := errors.New("stop iteration")
-		err := v.index.each(append([]byte{prefixLedger}, from...), end, func(key, value []byte) error {
-			if v.err() != nil || !yield(key[1:], value) {
-				return stop
-			}
-			return nil
+		err := v.index.yieldEach(append([]byte{prefixLedger}, from...), end, func(key, value []byte) bool {
+			return v.Err() == nil && yield(key[1:], value)
 		})
-		if err != nil && !errors.Is(err, stop) {
+		if err != nil {
 			v.fail(err)
 		}
 	}
@@ -259,7 +266,7 @@ func (v *View) Blocks(_ context.Context, want []cid.Cid) iter.Seq2[blocks.Block,
 }
 
 func (v *View) block(c cid.Cid) (blocks.Block, error) {
-	if err := v.err(); err != nil {
+	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	_, loc, ok, err := v.index.block(c)

@@ -110,6 +110,9 @@ type Header struct {
 	KeepEarlier time.Time `json:"keep_earlier,omitzero"`
 	// Extra marks a generation that displaces no regular one, because its requester must not shorten the history.
 	Extra bool `json:"extra,omitempty"`
+	// Incarnation is a random ID of one start of a node that writes change sets. Ledger indexes order the states that share it.
+	Incarnation string      `json:"incarnation,omitempty"`
+	Changes     *changeLink `json:"changes,omitempty"` // set only in a change set
 
 	// MissingBlocks is 0 for a complete state. It is counted from the block records, because the header is
 	// written before any block is read. The count omits blocks below a missing manifest.
@@ -151,10 +154,14 @@ func (t *Target) createState(name string, version byte, spool folder) (*stateWri
 	if err != nil {
 		return nil, err
 	}
+	return newStateWriter(f, version), nil
+}
+
+func newStateWriter(f pendingFile, version byte) *stateWriter {
 	s := &stateWriter{f: f, w: bufio.NewWriterSize(f, 256<<10), sum: sha256.New()}
 	s.write([]byte(stateMagic))
 	s.write([]byte{version})
-	return s, nil
+	return s
 }
 
 func (s *stateWriter) write(data []byte) {
@@ -198,6 +205,11 @@ func (t *Target) openState(name string, skimSize int64) (*stateReader, error) {
 	if err != nil {
 		return nil, err
 	}
+	return t.newStateReader(name, f)
+}
+
+// newStateReader closes f if it fails.
+func (t *Target) newStateReader(name string, f io.ReadCloser) (*stateReader, error) {
 	s := &stateReader{target: t, f: f, r: bufio.NewReaderSize(f, 256<<10), sum: sha256.New(), name: name}
 
 	head := make([]byte, len(stateMagic)+1)

@@ -21,10 +21,12 @@ type Verification struct {
 	GivenUp   []uint64 // damaged or incomplete generations that do not count as a failure
 	Blocks    int      // read; a block that generations share is read once
 	Unchecked int      // journal records of older releases, which only the keys can verify
+
+	ChangesUntil time.Time // the time of the last change set that was read; zero if there is none
 }
 
 // Verify reads everything that a restore of the selected generation reads, including the journal, and stores the result
-// in the target. The zero Selector selects all generations. It needs no keys.
+// in the target. The zero Selector selects all generations, and the changes after the newest. It needs no keys.
 //
 // For damage, the error names the files and generations, and matches ErrDamaged. It also matches ErrIncomplete if
 // incomplete generations are the only problem. A given-up generation counts only if it is selected.
@@ -33,7 +35,8 @@ func (t *Target) Verify(ctx context.Context, at Selector) (Verification, error) 
 	if err != nil {
 		return Verification{}, err
 	}
-	if at != (Selector{}) {
+	selectsAll := at == Selector{}
+	if !selectsAll {
 		if !slices.Contains(x.inventory.Unreadable, at.Number) {
 			h, err := t.Find(at)
 			if err != nil {
@@ -68,6 +71,9 @@ func (t *Target) Verify(ctx context.Context, at Selector) (Verification, error) 
 	}
 	if len(result.Intact) == 0 && len(incomplete) == 0 { // all were pruned meanwhile
 		return result, fmt.Errorf("verify %s: %w", t, ErrConcurrent)
+	}
+	if selectsAll && x.isIntact(last) {
+		incomplete = append(incomplete, x.reader.verifyChanges(ctx, last, &result))
 	}
 	return result, errors.Join(incomplete...)
 }

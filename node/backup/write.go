@@ -84,6 +84,26 @@ type Config struct {
 
 	// Scheduled makes the run verify a part of the target first, so that all of it is read about once a month.
 	Scheduled bool
+
+	// Incarnation is as in the Header. It is empty unless a Follower on this node writes to the target.
+	Incarnation string
+	// Publish, if set, calls the function that makes the generation visible. Meanwhile, that Follower must be idle.
+	Publish func(publish func() error) error
+}
+
+func (cfg *Config) setDefaults(target *Target) {
+	if cfg.CARSize <= 0 {
+		cfg.CARSize = 256 << 20
+		if target.remote {
+			cfg.CARSize = 32 << 20
+		}
+	}
+	if cfg.Progress == nil {
+		cfg.Progress = func(Progress) {}
+	}
+	if cfg.Publish == nil {
+		cfg.Publish = func(publish func() error) error { return publish() }
+	}
 }
 
 // Progress reports the progress of a backup. The root counts restart if Write takes a new snapshot.
@@ -126,15 +146,7 @@ func Write(ctx context.Context, cfg Config, src Source) (summary Summary, err er
 		return summary, err
 	}
 	target := cmp.Or(cfg.Target, Folder(cfg.FS, cfg.Dir))
-	if cfg.CARSize <= 0 {
-		cfg.CARSize = 256 << 20
-		if target.remote {
-			cfg.CARSize = 32 << 20
-		}
-	}
-	if cfg.Progress == nil {
-		cfg.Progress = func(Progress) {}
-	}
+	cfg.setDefaults(target)
 
 	if cfg.RequireState {
 		states, err := target.listStates()
@@ -196,7 +208,9 @@ type writer struct {
 	pieces     previousPieces
 	rootCount  int
 
-	foundIncomplete bool // the last snapshot lacked blocks
+	foundIncomplete bool            // the last snapshot lacked blocks
+	fromChanges     map[uint64]bool // the CAR files that only change sets have used so far
+	isFollower      bool            // it copies the blocks of change sets
 }
 
 func (w *writer) spool() folder { return folder{w.cfg.ScratchFS, w.cfg.Scratch} }
@@ -220,6 +234,7 @@ func (w *writer) close() {
 func (w *writer) indexExistingBlocks() error {
 	w.carSizes = make(map[uint64]int64)
 	w.resized = make(map[uint64]bool)
+	w.fromChanges = make(map[uint64]bool)
 
 	base, err := w.openPrevious()
 	if err != nil {
@@ -246,6 +261,9 @@ func (w *writer) indexExistingBlocks() error {
 		if err := w.indexPreviousState(base.Header.State, files); err != nil {
 			return err
 		}
+		if err := w.adoptChanges(base, files); err != nil {
+			return err
+		}
 	}
 	return w.adoptCARs(files)
 }
@@ -253,13 +271,16 @@ func (w *writer) indexExistingBlocks() error {
 // adoptCARs reuses the CAR files of interrupted runs, and chooses the number of the next one. It ignores older files
 // that the previous generation does not use, because pruning may remove them at any time.
 func (w *writer) adoptCARs(files []fileInfo) error {
-	w.nextCAR = firstCARAfter(w.previous.State)
-	end := firstCARAfter(w.previous.State + 1)
+	first := firstCARAfter(w.previous.State)
+	end := first + followerCARs
+	w.nextCAR = first
 	for _, file := range files {
-		if file.number < w.nextCAR || file.number >= end {
+		if file.number < first || file.number >= firstCARAfter(w.previous.State+1) || w.fromChanges[file.number] {
 			continue
 		}
-		w.nextCAR = file.number + 1
+		if file.number < end {
+			w.nextCAR = file.number + 1
+		}
 		if err := w.adoptCAR(file); err != nil {
 			return err
 		}
@@ -400,22 +421,11 @@ func (w *writer) writeSnapshot(ctx context.Context) error {
 		w.ledgerFile.f.discard()
 	}
 
-	w.gen++
 	w.metadata.discard()
 	w.metadata = nil
-	w.liveBytes = make(map[uint64]int64)
-	w.rootCount = 0
-	w.summary.Entries = 0
-	w.summary.Contents = 0
-	w.summary.Blocks = 0
-	w.summary.Bytes = 0
-	w.summary.Incomplete = nil
-	for _, prefix := range []byte{prefixRoot, prefixIncompleteRoot, prefixIncompleteManifest, prefixMissing} {
-		if err := w.index.clear(prefix); err != nil {
-			return err
-		}
+	if err := w.resetSnapshot(); err != nil {
+		return err
 	}
-
 	if err := w.src.State(ctx, sink{w}); err != nil {
 		return err
 	}
@@ -423,6 +433,24 @@ func (w *writer) writeSnapshot(ctx context.Context) error {
 		return errors.New("backup source did not call Begin")
 	}
 	return w.metadata.finishLedger()
+}
+
+// resetSnapshot forgets the roots and the live blocks of the previous snapshot.
+func (w *writer) resetSnapshot() error {
+	w.gen++
+	w.liveBytes = make(map[uint64]int64)
+	w.rootCount = 0
+	w.summary.Entries = 0
+	w.summary.Contents = 0
+	w.summary.Blocks = 0
+	w.summary.Bytes = 0
+	w.summary.Incomplete = nil
+	for _, prefix := range []byte{prefixRoot, prefixIncompleteRoot, prefixIncompleteManifest, prefixMissing, prefixLocation} {
+		if err := w.index.clear(prefix); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // A sink writes the source's snapshot to the ledger file, and its roots to the index.
@@ -434,6 +462,7 @@ func (s sink) Begin(h Header, secret []byte) error {
 	w := s.w
 	h.Folder = w.previous.Folder
 	h.State = w.previous.State + 1
+	h.Incarnation = w.cfg.Incarnation
 	h.Retention = w.policy()
 	h.KeepEarlier = w.keepEarlier(h.At)
 	h.Salt = make([]byte, saltSize)

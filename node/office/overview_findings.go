@@ -27,7 +27,7 @@ func remedyFor(l web.Lang, check string) remedy {
 	case "ready", "node", "copies", "capacity", "disk", "disk health", "kept links":
 		return remedy{clusterPath, l.T("console.overview.remedy.cluster")}
 	case "backup", "backup history", "backup integrity", "backup journal", "backup schedule",
-		"rehearsal", "rollback", "data":
+		"continuous backup", "rehearsal", "rollback", "data":
 		return remedy{"/admin/backups", l.T("console.overview.remedy.backups")}
 	case "next hop", "mail to administrators":
 		return remedy{"/admin/mail", l.T("console.overview.remedy.mail")}

@@ -272,6 +272,8 @@ type ReceiptBackup struct {
 	// assuming daily backups. The generation is listed until its removal is confirmed, even after that time.
 	PruneAt    *time.Time `json:"prune_at,omitempty"`
 	Incomplete bool       `json:"incomplete,omitempty"` // the backup lacks blocks
+	// Changes means that the entry stands for the changes that were backed up continuously since At. The next backup prunes them.
+	Changes bool `json:"changes,omitempty"`
 
 	// Condition is the known state of the generation, and Verified is when it was last read in full. Receipts omit both.
 	Condition string     `json:"condition,omitempty"`

@@ -23,6 +23,8 @@ type BackupTarget struct {
 	Every       time.Duration   `json:"every"`
 	Retention   BackupRetention `json:"retention,omitzero"` // zero if the configuration sets none
 	Run         BackupRun       `json:"run,omitzero"`
+	// BehindSince is the time of the oldest change that the target lacks, if that is more than 30 seconds ago.
+	BehindSince time.Time `json:"behind_since,omitzero"`
 }
 
 // The values of BackupRun.State. They are stored in the ledger.

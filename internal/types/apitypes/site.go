@@ -55,6 +55,8 @@ type Health struct {
 	Certificate time.Time // expiry of the TLS certificate; zero without one
 	Rehearsed   time.Time // time of the last restore test
 	Contact     string    // the operator's contact details
+
+	BackupLag time.Duration // the age of the oldest change that this node's scheduled backup target lacks
 }
 
 // RestartReadiness reports whether a node can restart safely. Wait is the reason to wait, or empty if there is none.

@@ -115,6 +115,8 @@ type SlimRun struct {
 
 	SlimCounts
 	Total int `json:"total"` // messages to examine
+	// AwaitsBackup means that the run is waiting for the scheduled backup before it removes attachments from the mailbox.
+	AwaitsBackup bool `json:"awaits_backup,omitempty"`
 	// NoAccess means that the owner cannot open the links yet: the account has no login, and no code can be sent.
 	NoAccess bool `json:"no_access,omitempty"`
 	// Protected counts the messages that still count as slimmed after the whole mailbox was unslimmed.

@@ -60,7 +60,8 @@ type Backups struct {
 	rollbackFound atomic.Bool // this has happened since the node started
 	starts        []journal.Start
 
-	watch conditionWatch
+	watch   conditionWatch
+	changes continuous
 }
 
 // Admin implements the backup operations of the admin API.
@@ -139,6 +140,12 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	src := &source{backups: b, target: cfg.Target, retention: opts.Keep, dir: dir, extra: opts.extra}
 	if b.Cluster.ClockWatch.Status().Jump != 0 { // its date must displace no other generation
 		src.extra = true
+	}
+	if plan.isTarget(dir) {
+		defer b.coordinate(ctx, &cfg)()
+	}
+	if err := b.keepAbandonedChanges(ctx, cfg, src); err != nil {
+		return apitypes.BackupDone{}, Hint(fmt.Errorf("backup to %s: %w", opts.Dir, err))
 	}
 	summary, err := backup.Write(ctx, cfg, src)
 	if errors.Is(err, backup.ErrVanished) {

@@ -100,13 +100,19 @@ func (b *Backups) RestoreFile(
 		return result, Hint(err)
 	}
 
+	scratchDir := b.Cluster.FS.PathJoin(b.Cluster.Dir, ScratchDir)
+	if request.Damaged && backup.Selector(request.At) == (backup.Selector{}) { // a repair gains from any block
+		if _, err := archive.IncludeChanges(keys, b.Cluster.FS, b.Cluster.FS.PathJoin(scratchDir, "changes")); err != nil {
+			return result, Hint(err)
+		}
+	}
+
 	if progress == nil {
 		progress = func(apitypes.BackupProgress) {}
 	}
 	f := &fileRestorer{backups: b, keys: ringOf(keys), header: archive.Header, progress: progress}
 	f.includeDeleted = request.IncludeDeleted
 	f.result = apitypes.RestoreFileDone{At: archive.Header.At, Files: []apitypes.RestoredFile{}}
-	scratchDir := b.Cluster.FS.PathJoin(b.Cluster.Dir, ScratchDir)
 	err = archive.View(keys, b.Cluster.FS, scratchDir, func(view *backup.View) error {
 		f.saved = view
 		// Damaged asks to repair all content that is known to be lost, instead of restoring selected files.

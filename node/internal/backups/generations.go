@@ -37,6 +37,7 @@ func RecordInventory(tx *replication.Tx, inventory backup.Inventory) error {
 	}
 	slices.SortStableFunc(r.States, func(a, b State) int { return cmp.Compare(a.State, b.State) })
 	r.HasPolicy = !newest.Retention.IsZero()
+	r.Changes = changesOf(inventory, restored)
 	r.Unreadable = inventory.Unreadable
 	r.Condition.set(inventory.Condition)
 	records.Put(tx, Key(newest.Folder), r)

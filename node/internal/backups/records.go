@@ -26,6 +26,8 @@ type Record struct {
 	HasPolicy  bool      `cbor:"2,keyasint,omitempty"` // the target has a retention policy
 	Unreadable []uint64  `cbor:"3,keyasint,omitempty"` // as in backup.Inventory
 	Condition  Condition `cbor:"4,keyasint,omitzero"`
+	// Changes is set if the target has or gets change sets. They have no state before this one.
+	Changes *State `cbor:"5,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -150,6 +152,12 @@ func MayContain(tx *replication.Tx, deletion drive.Deletion, now time.Time) ([]a
 	if timeline.IsFuture(created, deletion.At) { // so the file may be of any age
 		created = time.Time{}
 	}
+	isBeforeDeletion := func(s State) bool {
+		if s.Index == 0 { // taken before a restore, so only times can be compared
+			return !clocks.IsAfter(s.At, deletion.At)
+		}
+		return s.Index < deletionIndex
+	}
 	for k, v := range tx.Scan(Prefix, replication.PrefixEnd(Prefix)) {
 		var r Record
 		if err := replication.Unmarshal(v, &r); err != nil {
@@ -158,16 +166,17 @@ func MayContain(tx *replication.Tx, deletion drive.Deletion, now time.Time) ([]a
 
 		afterCreation := false // stays true for later generations, whatever their dates
 		for _, s := range r.States {
-			beforeDeletion := s.Index < deletionIndex
-			if s.Index == 0 { // taken before a restore, so only times can be compared
-				beforeDeletion = !clocks.IsAfter(s.At, deletion.At)
-			}
 			afterCreation = afterCreation || !clocks.Actual(s.At, now).Before(created)
 			expired := !s.Until.IsZero() && clocks.Confirmed(now).After(s.Until)
-			if !afterCreation || !beforeDeletion || expired {
+			if !afterCreation || !isBeforeDeletion(s) || expired {
 				continue
 			}
 			out = append(out, s.toAPI(k))
+		}
+		if r.Changes != nil && isBeforeDeletion(*r.Changes) {
+			changes := r.Changes.toAPI(k)
+			changes.Changes = true
+			out = append(out, changes)
 		}
 	}
 	return out, nil
@@ -222,6 +231,9 @@ func ClearStateIndexes(tx *replication.Tx) error {
 		}
 		for i := range record.States {
 			record.States[i].Index = 0
+		}
+		if record.Changes != nil {
+			record.Changes.Index = 0
 		}
 		updated[string(k)] = record
 	}

@@ -35,6 +35,9 @@ type planRecord struct {
 	Retention backup.Retention `cbor:"3,keyasint,omitzero"`
 	Request   string           `cbor:"4,keyasint,omitempty"` // random ID of a request whose run has not started
 	Run       run              `cbor:"5,keyasint,omitzero"`
+	// Through is the ledger index of the target's latest state, and BehindSince is set while it lags by more than MaxLag.
+	Through     uint64    `cbor:"6,keyasint,omitempty"`
+	BehindSince time.Time `cbor:"7,keyasint,omitzero"`
 	replication.Unknown
 }
 
@@ -182,6 +185,13 @@ func (s *Schedule) publish(tx *replication.Tx) (changed bool, err error) {
 	r.Location = plan.Dir
 	r.Every = plan.Every
 	r.Retention = plan.Retention
+	changes := s.Backups.ChangesStatus()
+	r.Through = changes.through
+	if changes.Lag <= MaxLag {
+		r.BehindSince = time.Time{}
+	} else if r.BehindSince.IsZero() {
+		r.BehindSince = s.Backups.Cluster.Now().Add(-changes.Lag)
+	}
 	last, started := s.runs.get()
 	if r.Request == started {
 		r.Request = ""

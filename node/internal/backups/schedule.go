@@ -28,10 +28,15 @@ type Plan struct {
 
 // retentionFor returns the configured policy if location is the plan's target, and otherwise none.
 func (p Plan) retentionFor(location string) backup.Retention {
-	if planned, err := CanonicalLocation(p.Dir); err != nil || planned != location {
+	if !p.isTarget(location) {
 		return backup.Retention{}
 	}
 	return p.Retention
+}
+
+func (p Plan) isTarget(location string) bool {
+	planned, err := CanonicalLocation(p.Dir)
+	return p.Dir != "" && err == nil && planned == location
 }
 
 // A Schedule runs backups according to a Plan.
@@ -72,6 +77,7 @@ func (s *Schedule) Start() {
 		Run: s.publishRuns,
 	})
 	b.Lifecycle.StartUninterruptible("journal in the backup", s.RunJournal)
+	b.Lifecycle.StartUninterruptible("continuous backup", s.runChanges)
 	b.Lifecycle.StartUninterruptible("condition of backups", b.WatchConditions)
 	// A blocked command holds a snapshot, for which closing the ledger would wait indefinitely.
 	b.Lifecycle.StartUninterruptible("backup commands", func(ctx context.Context) error {

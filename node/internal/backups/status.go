@@ -124,6 +124,7 @@ func (p publishedPlan) toAPI() apitypes.BackupTarget {
 	target := apitypes.BackupTarget{
 		Node: p.node, Unreachable: p.unreachable,
 		Location: p.Location, Every: p.Every, Retention: apitypes.BackupRetention(p.Retention),
+		BehindSince: p.BehindSince,
 		Run: apitypes.BackupRun{
 			State: p.Run.State, Started: p.Run.Started, Generation: p.Run.Generation, Error: p.Run.Error, Hint: p.Run.Hint,
 			Progress: apitypes.BackupProgress{Contents: p.Run.Contents, Of: p.Run.Of, Bytes: p.Run.Bytes},

@@ -36,6 +36,8 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 		return err
 	}
 	state.BackupHasJournal, state.BackupJournalFailure = c.Schedule.JournalStatus()
+	state.BackupChanges = c.Backups.ChangesStatus()
+	state.BackupLag = state.BackupChanges.Lag
 	state.BackupHistory, err = backups.LoadHistory(tx)
 	if err != nil {
 		return err

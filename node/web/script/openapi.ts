@@ -1067,6 +1067,8 @@ export type ReceiptBackup = {
   at: string
   /** random id of the backup directory */
   backup: string
+  /** Changes means that the entry stands for the changes that were backed up continuously since At. The next backup prunes them. */
+  changes?: boolean
   /** Condition is the known state of the generation, and Verified is when it was last read in full. Receipts omit both. */
   condition?: string
   /** the backup lacks blocks */

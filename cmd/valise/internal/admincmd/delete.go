@@ -177,6 +177,11 @@ func writeReceiptText(w io.Writer, r api.Receipt) error {
 	}
 
 	for _, b := range r.Backups {
+		if b.Changes {
+			fmt.Fprintf(w, "Backup:  changes since %s by %s, folder %s: may contain the file; kept until the next backup prunes them\n",
+				b.At.Local().Format("2006-01-02 15:04:05 MST"), b.Node, b.Backup)
+			continue
+		}
 		until := "indefinitely"
 		if b.Until != nil {
 			until = "until " + b.Until.Local().Format("2006-01-02")

@@ -80,7 +80,11 @@ func changedSize(counts apitypes.SlimCounts) string {
 }
 
 func progressText(run *apitypes.SlimRun) string {
-	return fmt.Sprintf("%d of %d messages examined, %s", run.Messages, run.Total, changedSize(run.SlimCounts))
+	text := fmt.Sprintf("%d of %d messages examined, %s", run.Messages, run.Total, changedSize(run.SlimCounts))
+	if run.AwaitsBackup {
+		text += "; waiting until the backup has the attachments"
+	}
+	return text
 }
 
 func summaryText(run *apitypes.SlimRun) string {

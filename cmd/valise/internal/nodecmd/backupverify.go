@@ -51,6 +51,9 @@ valise backup verify /mnt/backup/valise`,
 		if older > 0 {
 			fmt.Fprintf(c.Stdout, "This includes %s.\n", output.Plural(older, "older generation"))
 		}
+		if !result.ChangesUntil.IsZero() {
+			fmt.Fprintf(c.Stdout, "The later changes, until %s, are intact too.\n", result.ChangesUntil.Local().Format("2006-01-02 15:04:05 MST"))
+		}
 		if len(result.GivenUp) > 0 {
 			fmt.Fprintf(c.Stdout, "Given up, and not completely restorable: %s.\n", formatGenerations(result.GivenUp))
 		}

@@ -259,6 +259,9 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 		r.At.Local().Format("2006-01-02 15:04:05 MST"), nodeName(cfg), cfg.Site)
 	fmt.Fprintf(c.Stdout, "Restored %s in %s (%s).\n",
 		output.Plural(r.Contents, "stored file"), output.Plural(r.Blocks, "block"), units.FormatBinary(r.Bytes))
+	if r.SkippedChanges != nil {
+		fmt.Fprintf(c.Stdout, "Warning: the backup has later changes, which could not be restored: %v\n", r.SkippedChanges)
+	}
 	for i, bad := range r.Damaged {
 		if i == 0 || bad.Error() != r.Damaged[i-1].Error() {
 			fmt.Fprintf(c.Stdout, "Skipped because of damage: %v\n", bad)

@@ -47,7 +47,7 @@ func (r *restorer) writeClusterRecords(ctx context.Context) error {
 		}
 	}
 
-	header := r.backup.Header
+	header := r.Header()
 	auditEvent := adminlog.NewEvent(r.identity.ID, r.to.Clock(),
 		adminlog.ClusterRestored).WithDetail("from folder %s, backup %d", header.Folder, header.State)
 	return r.db.Update(ctx, func(tx *replication.Tx) error {
@@ -100,7 +100,7 @@ func (r *restorer) writeClusterRecords(ctx context.Context) error {
 
 // restoreMarker returns the record that tells which lines of the journal are newer than the backup.
 func (r *restorer) restoreMarker(now time.Time, index uint64) links.RestoredRecord {
-	header := r.backup.Header
+	header := r.Header()
 	marker := links.RestoredRecord{
 		At:             now,
 		Backup:         header.At,

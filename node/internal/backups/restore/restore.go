@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/cluster/clockwatch"
 	"github.com/valise-mail/valise/node/internal/cluster/datadir"
@@ -35,7 +36,8 @@ type Options struct {
 	From string // the backup directory, or s3://BUCKET/PREFIX
 	Keys []byte // the output of UnsealKeys
 
-	At backup.Selector // the generation; an older one needs Journal, JournalFromBackup or Lost
+	// At selects a generation without the changes after it. An older one needs Journal, JournalFromBackup or Lost.
+	At backup.Selector
 	S3 backup.S3Options
 	// ReportDir is the data directory of a node that receives evidence of damage if From cannot be written.
 	ReportDir string
@@ -71,7 +73,8 @@ type Result struct {
 	Closed     bool     // links are closed until OpenLinks
 	Replayed   apitypes.ReplayResult
 
-	SavedJournal string // if links are closed: a file with the journal from the backup, if that has one
+	SkippedChanges error  // why the target's changes after At were not restored, if it has any
+	SavedJournal   string // if links are closed: a file with the journal from the backup, if that has one
 }
 
 // A Destination describes the node that a restore creates.
@@ -103,6 +106,12 @@ func (s *Source) Restore(ctx context.Context, to Destination) (Result, error) {
 	r := &restorer{Source: s, to: to, inventory: inventory}
 	if err := r.checkJournal(); err != nil {
 		return Result{}, err
+	}
+	if s.opts.At == (backup.Selector{}) && !s.opts.RevocationsOnly { // otherwise the changes are those to be undone
+		r.result.SkippedChanges, err = s.backup.IncludeChanges(s.keys, to.FS, to.Join(backups.ScratchDir))
+		if err != nil {
+			return Result{}, err
+		}
 	}
 	r.result.At = s.Header().At
 	r.result.Node = s.Header().Node

@@ -61,8 +61,8 @@ func (s *Source) RecordFailure(err error) error {
 	return err
 }
 
-// Header describes the generation.
-func (s *Source) Header() backup.Header { return s.backup.Header }
+// Header describes the state that is restored. Before Restore, that is the generation.
+func (s *Source) Header() backup.Header { return s.backup.Latest() }
 
 // SharedSettings returns the settings of the node that wrote the backup or, if those are the defaults, of another node.
 func (s *Source) SharedSettings() (toml string, err error) {

@@ -2,9 +2,12 @@ package checks
 
 import (
 	"cmp"
+	"fmt"
+	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/backups"
 )
 
 // maxOverdueGenerations tolerates the generations that an object lock of three months holds back. Each day
@@ -43,6 +46,25 @@ func (s State) backupJournal() apitypes.Finding {
 			cmp.Or(errhint.Of(err), "make the backup target writable; the node then catches up"))
 	}
 	return subj.good("the revocation journal is written to the backup")
+}
+
+// backupChanges tolerates a large upload for a few minutes, so that it causes no alert.
+func (s State) backupChanges() apitypes.Finding {
+	const tolerance = 10 * backups.MaxLag
+	subj, changes := subject{check: "continuous backup"}, s.BackupChanges
+	behind := fmt.Sprintf("the backup is %s behind", changes.Lag.Round(time.Second))
+	failure := cmp.Or(changes.Failure, s.BackupJournalFailure) // the changes wait for the journal
+	const why = "if all nodes were lost, the mail and files of that time would be lost too. Slimming waits for the backup"
+	switch {
+	case changes.Lag <= backups.MaxLag:
+		return subj.good("the backup has everything but the last %s at most", backups.MaxLag)
+	case failure != nil:
+		return subj.finding(apitypes.Warning, behind+": "+failure.Error(), why,
+			cmp.Or(errhint.Of(failure), "make the backup target writable; the node then catches up"))
+	case changes.Lag > tolerance:
+		return subj.finding(apitypes.Warning, behind, why, "check that the target is reachable and fast enough; the node catches up by itself")
+	}
+	return subj.good("%s, and is catching up", behind)
 }
 
 // backupSchedule warns if backups have stopped, because of a lost node or a restore. The old backups would satisfy the other

@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -42,5 +43,20 @@ func TestRestoredClusterWarnsUntilBackupsResume(t *testing.T) {
 	}
 	if !warns(restored) || warns(scheduled) || warns(manual) || warns(healthyState()) {
 		t.Errorf("got %v, want a warning for this state only", restored.backupSchedule())
+	}
+}
+
+func TestContinuousBackupWarnsOnceItIsFarBehindOrFails(t *testing.T) {
+	t.Parallel()
+	full := errors.New("no space left")
+	for want, changes := range map[string]backups.ChangesStatus{
+		apitypes.Good + " the backup has everything":                     {Lag: 20 * time.Second, Failure: full},
+		apitypes.Good + " the backup is 1m0s behind, and is catching up": {Lag: time.Minute},
+		apitypes.Warning + " the backup is 1m0s behind: no space left":   {Lag: time.Minute, Failure: full},
+		apitypes.Warning + " the backup is 1h0m0s behind":                {Lag: time.Hour},
+	} {
+		if got := (State{BackupChanges: changes}).backupChanges(); !strings.HasPrefix(got.Level+" "+got.What, want) {
+			t.Errorf("%+v: got %+v, want %q", changes, got, want)
+		}
 	}
 }

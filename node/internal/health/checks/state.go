@@ -73,6 +73,7 @@ type State struct {
 	BackupDamage         []apitypes.BackupDamage
 	BackupHasJournal     bool // this node writes the revocation journal to its backup target
 	BackupJournalFailure error
+	BackupChanges        backups.ChangesStatus
 	Restored             links.RestoredRecord
 	Rollback             Rollback
 
@@ -159,7 +160,7 @@ func (s State) Evaluate() []apitypes.Finding {
 		findings = append(findings, s.backupDamage())
 	}
 	if s.BackupHasJournal {
-		findings = append(findings, s.backupJournal())
+		findings = append(findings, s.backupJournal(), s.backupChanges())
 	}
 	if s.Ledger.Voters == 2 {
 		findings = append(findings, subject{check: "voters", clusterWide: true}.finding(apitypes.Warning,

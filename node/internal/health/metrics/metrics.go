@@ -165,6 +165,8 @@ var healthGauges = []struct {
 		func(h api.Health) float64 { return unixSeconds(h.Certificate) }},
 	{"backup_timestamp_seconds", "Unix time when the latest complete backup started, or 0 if there is none.",
 		func(h api.Health) float64 { return pastUnixSeconds(h.Backup) }},
+	{"backup_lag_seconds", "Age of the oldest change that this node's scheduled backup target lacks, or 0 if there is none.",
+		func(h api.Health) float64 { return h.BackupLag.Seconds() }},
 	{"rehearsal_timestamp_seconds", "Unix time of the last successful restore test, or 0 if there was none.",
 		func(h api.Health) float64 { return pastUnixSeconds(h.Rehearsed) }},
 	{"check_failures", "Number of failures that valise check currently reports.",

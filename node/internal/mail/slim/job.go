@@ -159,7 +159,7 @@ func (j *job) engineConfig(store *archive.Archive) imapslim.Config {
 
 func (j *job) process(store *archive.Archive) (imapslim.Report, error) {
 	cfg := j.engineConfig(store)
-	cfg.Archive = containedArchive{cfg.Archive, j.service.Cluster.Log}
+	cfg.Archive = containedArchive{backedUpArchive{cfg.Archive, j}, j.service.Cluster.Log}
 	perform := imapslim.Run
 	if j.request.DryRun {
 		perform = imapslim.Survey

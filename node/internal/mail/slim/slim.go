@@ -32,6 +32,8 @@ type Service struct {
 	Archive   func() archive.Config // the node's current settings, without those of the mailbox
 	// IsBackedUp reports whether a backup has the ledger's change at a time and index.
 	IsBackedUp func(tx *replication.Tx, at time.Time, index uint64) bool
+	// AwaitBackup returns once the scheduled backup, if there is one, has the value of a key. It calls onWait if it has to wait.
+	AwaitBackup func(ctx context.Context, key []byte, onWait func()) error
 
 	mu     sync.Mutex
 	active map[string]*job // by run ID
