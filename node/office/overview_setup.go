@@ -61,13 +61,7 @@ func newChecklist(l web.Lang, o apitypes.Overview) *checklist {
 		Title:   l.T("console.overview.setup.keys"),
 		Text:    l.T("console.overview.setup.keys_text"),
 		Command: "valise backup keys FILE",
-	}, {
-		Done:     o.Setup.SecondSite,
-		Optional: true,
-		Title:    l.T("console.overview.setup.site"),
-		Text:     l.T("console.overview.setup.site_text"),
-		Page:     addNodePath,
-	}}
+	}, siteStep(l, o.Setup)}
 
 	finished := true
 	for _, step := range c.Steps {
@@ -81,4 +75,17 @@ func newChecklist(l web.Lang, o apitypes.Overview) *checklist {
 		return nil
 	}
 	return c
+}
+
+func siteStep(l web.Lang, setup apitypes.SetupProgress) setupStep {
+	if setup.NeedsTieBreaker { // the second site has made an outage more likely, so this is not optional
+		return setupStep{Title: l.T("console.overview.setup.witness"), Text: l.T("console.overview.setup.witness_text"), Page: clusterPath}
+	}
+	return setupStep{
+		Done:     setup.SecondSite,
+		Optional: true,
+		Title:    l.T("console.overview.setup.site"),
+		Text:     l.T("console.overview.setup.site_text"),
+		Page:     addNodePath,
+	}
 }

@@ -25,6 +25,8 @@ type SetupProgress struct {
 	Backup       bool `json:"backup"`        // a complete backup exists
 	KeysExported bool `json:"keys_exported"` // at any time; a health check reports an outdated export
 	SecondSite   bool `json:"second_site"`   // two sites have storage nodes
+	// NeedsTieBreaker means that there are several sites, but that the loss of any one of them would stop all changes.
+	NeedsTieBreaker bool `json:"needs_tie_breaker,omitempty"`
 
 	SystemSender    bool `json:"system_sender"`    // one is set, and is not known to fail
 	ProtectInternal bool `json:"protect_internal"` // as in Settings

@@ -11,6 +11,8 @@ import (
 
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
+	"github.com/valise-mail/valise/node/internal/state/records"
+	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
 )
 
@@ -102,3 +104,29 @@ func (s *savedSource) Blocks(ctx context.Context, _ cid.Cid, want []cid.Cid) ite
 
 // Refers implements backup.Source.
 func (*savedSource) Refers(context.Context, cid.Cid) (bool, error) { return true, nil }
+
+// An Abandoned is the last generation that the scheduled target got before a rollback.
+type Abandoned struct {
+	Target     string // empty unless this node has a scheduled target
+	Generation uint64 // 0 until the first backup after the rollback
+}
+
+// FindAbandoned contacts no target.
+func (b *Backups) FindAbandoned(tx *replication.Tx) (found Abandoned, _ error) {
+	plan := b.Plan()
+	location, err := CanonicalLocation(plan.Dir)
+	if plan.Dir == "" || err != nil {
+		return found, nil
+	}
+	found.Target = location
+	d, _ := b.loadDestinations() // Refusal reports the error
+	var r Record
+	_, err = records.Get(tx, Key(d.Folders[location]), &r)
+	// Only the generations of the current history have an index.
+	for i, s := range r.States {
+		if i+1 < len(r.States) && s.Index == 0 && r.States[i+1].Index > 0 && r.States[i+1].State > s.State {
+			found.Generation = s.State
+		}
+	}
+	return found, err
+}

@@ -179,7 +179,7 @@ func (g *RollbackGate) report() (Comparison, uint64) {
 type nodeComparison struct {
 	name     string
 	isWriter bool
-	isManual bool // it has neither a schedule nor a journal file
+	isManual bool // it has neither a schedule nor a journal file, or is not expected to report
 	state    Comparison
 	index    uint64
 }
@@ -228,13 +228,15 @@ func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
 	own := nodeComparison{name: c.Name, isWriter: true, isManual: slices.Contains(writers.Manual, c.Name)}
 	own.state, own.index = g.report()
 	nodes := []nodeComparison{own}
+	ledger := c.Ledger.Status()
 	for _, m := range c.Members.All() {
 		if !c.isOtherFullNode(m) {
 			continue
 		}
 		n := nodeComparison{name: m.Name, isWriter: slices.Contains(writers.All, m.Name), state: ComparisonPending}
-		n.isManual = slices.Contains(writers.Manual, m.Name)
-		if report, ok := c.Contacts.reportSince(m.ID, g.began); ok && c.Reaches(m.ID) {
+		_, hasDiverged := ledger.Diverged[m.ID] // it stops, so waiting for it would leave no node that serves links
+		n.isManual = hasDiverged || slices.Contains(writers.Manual, m.Name)
+		if report, ok := c.Contacts.reportSince(m.ID, g.began); ok && c.Reaches(m.ID) && !hasDiverged {
 			n.state = cmp.Or(report.Comparison, ComparisonDone)
 			n.index = report.ComparisonIndex
 		}
@@ -244,7 +246,7 @@ func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
 	if c.ShortIntervals {
 		timeout = 3 * time.Second
 	}
-	g.update(nodes, c.Ledger.Status().Applied, timeout)
+	g.update(nodes, ledger.Applied, timeout)
 }
 
 func (c *Contacts) reportSince(id peer.ID, since time.Time) (Report, bool) {

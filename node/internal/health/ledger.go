@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/mail/mailrules"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
+	"github.com/valise-mail/valise/node/internal/state/provisioning"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
@@ -55,6 +56,18 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 	state.Rollback.RetiredKeys, state.Rollback.RemovedNodes, err = journal.Unrepeated(tx)
 	if err != nil {
 		return err
+	}
+	if state.Restored.Rollback != nil {
+		state.Rollback.Abandoned, err = c.Backups.FindAbandoned(tx)
+		if err != nil {
+			return err
+		}
+	}
+	if !state.Restored.At.IsZero() {
+		state.LacksSCIMToken, err = provisioning.LacksSCIMToken(tx)
+		if err != nil {
+			return err
+		}
 	}
 	state.BackupDamage, err = backups.LoadDamage(tx)
 	if err != nil {

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"slices"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/backups"
@@ -13,6 +15,9 @@ import (
 // setupProgress derives the state of the setup from the ledger, and from recent mail that it may not record yet.
 func (c *Collector) setupProgress(recent apitypes.MailStats) (p apitypes.SetupProgress, err error) {
 	p.SecondSite = c.Cluster.ReplicationPolicy().Sites > 1
+	p.NeedsTieBreaker = p.SecondSite && !slices.ContainsFunc(c.Cluster.Sites(c.Cluster.Ledger.Status()), func(s apitypes.SiteStatus) bool {
+		return s.Reason != apitypes.LossOfMajority
+	})
 	err = c.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		p.Message = len(recent.Days) > 0 || mailstats.HasRecords(tx)
 		newest, err := backups.NewestComplete(tx)

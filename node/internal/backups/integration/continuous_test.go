@@ -179,6 +179,10 @@ func TestRollbackKeepsTheLaterLinksInAGeneration(t *testing.T) {
 	awaitChanges(t, f.Node)
 	f.wantServed(false, link)
 
+	nodetest.Eventually(t, "the remedy", func() bool {
+		findings := must.Value[api.Checked](t)(f.Node.Admin().Check(t.Context())).Findings
+		return slices.ContainsFunc(findings, func(f api.Finding) bool { return strings.Contains(f.Mend, "backup restore --from /backup --at 2 ") })
+	})
 	f.Generation = 2
 	nodetest.WantEqual(t, "the link", contentAt(t, f.RestoreWith(node.RestoreOptions{JournalFromBackup: true}), link), "later")
 }

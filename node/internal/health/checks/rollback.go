@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/backups"
 )
 
 // rollbackWarningFor is how long a completed rollback is reported.
@@ -18,6 +19,7 @@ type Rollback struct {
 	Serving      bool     // this node serves links and logins
 	RetiredKeys  bool     // keys that were rotated after the snapshot are in use
 	RemovedNodes []string // members that were removed after the snapshot
+	Abandoned    backups.Abandoned
 }
 
 func (s State) rollback() []apitypes.Finding {
@@ -57,8 +59,7 @@ func (s State) rollbackReplay() []apitypes.Finding {
 		return []apitypes.Finding{subj.finding(apitypes.Warning,
 			"the cluster was rolled back to a snapshot; the revocations until "+r.Until.UTC().Format(time.RFC3339)+" apply again",
 			"files stored since the snapshot may be missing, and browser sessions, invitations and the SCIM token were revoked",
-			`"valise backup list" shows the earlier generations, which are kept for 30 days: `+
-				`recover files with "valise restore-file --at GENERATION"`)}
+			s.rollbackRemedy())}
 	}
 
 	problem := "its revocation journal has not been replayed yet"
@@ -74,4 +75,20 @@ func (s State) rollbackReplay() []apitypes.Finding {
 	}
 	return []apitypes.Finding{subj.finding(apitypes.Failure, "the cluster was rolled back to a snapshot, and "+problem,
 		"all links are closed", fix)}
+}
+
+// rollbackRemedy returns the way to get back what was stored after the snapshot.
+func (s State) rollbackRemedy() string {
+	abandoned := s.Rollback.Abandoned
+	switch {
+	case len(s.Members) > 1 || abandoned.Target == "":
+		return `"valise backup list" shows the earlier generations, which are kept for 30 days: ` +
+			`recover files with "valise restore-file --at GENERATION"`
+	case abandoned.Generation == 0:
+		return `the backup has the later links. Once the next backup has finished, this check prints the "valise backup restore" command for them`
+	}
+	return fmt.Sprintf(`to get the later links back, stop this node, run "valise backup restore --from %s --at %d --keys KEYS_FILE `+
+		`--revocations-from-backup --org %s --site %s --dir NEW_DIRECTORY", and follow the steps that it prints. `+
+		"This gives up what has been stored since the rollback, so do it soon",
+		shelltext.Argument(abandoned.Target), abandoned.Generation, shelltext.Argument(s.Organisation), shelltext.Argument(s.Site))
 }

@@ -74,8 +74,11 @@ type State struct {
 	BackupHasJournal     bool // this node writes the revocation journal to its backup target
 	BackupJournalFailure error
 	BackupChanges        backups.ChangesStatus
-	Restored             links.RestoredRecord
-	Rollback             Rollback
+
+	LacksSCIMToken bool   // set only after a restore or a rollback
+	Duplicate      string // the address of a running copy of this node, if there is one
+	Restored       links.RestoredRecord
+	Rollback       Rollback
 
 	LostFiles []apitypes.LostFile // the first MaxListed of them
 	// Items that are damaged on this node, and that no reachable node provides.
@@ -155,6 +158,8 @@ func (s State) Evaluate() []apitypes.Finding {
 	}
 	findings = append(findings, s.rollback()...)
 	findings = append(findings, s.backupSchedule()...)
+	findings = append(findings, s.scimAfterRestore()...)
+	findings = append(findings, s.duplicate()...)
 
 	if !s.Backup.IsZero() || len(s.BackupDamage) > 0 {
 		findings = append(findings, s.backupDamage())

@@ -142,6 +142,21 @@ func DeleteUser(tx *replication.Tx, id authz.AccountID) error {
 // AllUsers returns the accounts that have attributes, in ID order. It needs a read-only transaction.
 func AllUsers(tx authz.Reader) []authz.AccountID { return accountsUnder(tx, []byte(userPrefix)) }
 
+// LacksSCIMToken reports whether users were provisioned through SCIM, but no identity provider can change them any more.
+func LacksSCIMToken(tx authz.Reader) (bool, error) {
+	server, err := LoadLDAPServer(tx)
+	if err != nil || server.IsConnected() || authz.HasSCIMToken(tx) {
+		return false, err
+	}
+	for _, value := range tx.Scan([]byte(userPrefix), replication.PrefixEnd([]byte(userPrefix))) {
+		var u User
+		if err := replication.Unmarshal(value, &u); err != nil || !IsFromLDAP(u.ExternalID) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
 // UsersByName returns the accounts with a userName, ignoring case.
 func UsersByName(tx authz.Reader, name string) []authz.AccountID {
 	return accountsUnder(tx, indexPrefix(userNamePrefix, name))

@@ -1,0 +1,31 @@
+package checks
+
+import (
+	"time"
+
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/cluster"
+)
+
+// This file reports what restoring or moving a node can leave behind.
+
+// scimWarningFor ends the warning for an organisation that has stopped using SCIM on purpose.
+const scimWarningFor = 30 * 24 * time.Hour
+
+func (s State) scimAfterRestore() []apitypes.Finding {
+	isReclaimed := s.Restored.Rollback != nil && s.Restored.Rollback.Reclaimed
+	if !s.LacksSCIMToken || isReclaimed || s.Now.Sub(s.Restored.At) > scimWarningFor {
+		return nil
+	}
+	return []apitypes.Finding{subject{check: "scim", clusterWide: true}.finding(apitypes.Warning,
+		"SCIM has been off since the restore or rollback, because its token was revoked", "users who leave keep their access",
+		`run "valise scim --new-token", and give the token to your identity provider`)}
+}
+
+func (s State) duplicate() []apitypes.Finding {
+	if s.Duplicate == "" {
+		return nil
+	}
+	return []apitypes.Finding{subject{check: "identity"}.finding(apitypes.Failure,
+		"another running node, at "+s.Duplicate+", has this node's identity", "mail and uploads may fail on both", cluster.DuplicateHint)}
+}
