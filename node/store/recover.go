@@ -31,8 +31,8 @@ const (
 	recoverBatchSize = 4096
 )
 
-// recoverKind recovers all packs of a kind. The newest one that has space left becomes the active pack, to which new
-// blocks are appended.
+// recoverKind recovers all packs of a kind. If the newest one has space left, it becomes the active pack, to which new
+// blocks are appended. An older one must not, because closedPacks would omit all later ones.
 func (s *Store) recoverKind(ctx context.Context, k Kind) error {
 	dir := s.fs.PathJoin(s.dir, packDir(k))
 	names, err := s.fs.List(dir)
@@ -57,6 +57,7 @@ func (s *Store) recoverKind(ctx context.Context, k Kind) error {
 			return err
 		}
 		s.nextPack = max(s.nextPack, id+1)
+		appendable = nil
 		if fault, _ := s.faultOf(id); k == Kept && fault.Problem == PackUnreadable {
 			continue
 		}

@@ -458,3 +458,21 @@ func TestOpenRejectsLockedOrInvalidStore(t *testing.T) {
 		t.Error("Open succeeded without Dir")
 	}
 }
+
+// Offloading and compaction skip the packs from the active one on.
+func TestOlderPackDoesNotBecomeActiveAgain(t *testing.T) {
+	t.Parallel()
+	c := smallPackConfig(t, vfs.NewMem())
+	s := openStore(t, c)
+	for i, size := range []int{100, 2 * int(c.PackSize)} {
+		if err := addBlocks(t.Context(), s, Kept, rawBlock(randomBytes(size, uint64(i)))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if packs, err := openStore(t, c).closedPacks(Kept); err != nil || len(packs) != 2 {
+		t.Errorf("%d closed packs, want 2: %v", len(packs), err)
+	}
+}
