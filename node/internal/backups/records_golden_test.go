@@ -41,3 +41,17 @@ func TestGoldenConditionWithoutLocks(t *testing.T) {
 		t.Errorf("encoded as %s (%v)", got, err)
 	}
 }
+
+func TestGoldenRecordsWithChanges(t *testing.T) {
+	t.Parallel()
+	at := time.Unix(1_800_000_000, 0).UTC()
+	for golden, record := range map[string]any{
+		"a201f605a40102021a6b49d200030705616e": Record{Changes: &State{State: 2, At: at, Index: 7, Node: "n"}},
+		"a4016002000607071a6b49d200":           planRecord{Through: 7, BehindSince: at},
+	} {
+		data, err := replication.Marshal(record)
+		if got := hex.EncodeToString(data); err != nil || got != golden {
+			t.Errorf("%T is encoded as %s (%v)", record, got, err)
+		}
+	}
+}

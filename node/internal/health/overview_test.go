@@ -205,3 +205,12 @@ func TestOverviewNamesNoFolderAndGivesTheCommand(t *testing.T) {
 	tab := awaitText(t, logIn(t, n), "/health", folder.ID).WantText("valise cluster folders")
 	wantNoText(t, tab, "Dismissals")
 }
+
+func TestChecklistAsksTwoSitesForATieBreaker(t *testing.T) {
+	t.Parallel()
+	berlin, _, _ := nodetest.StartPair(t, nil)
+	nodetest.Eventually(t, "two voters", func() bool {
+		return must.Value[api.Status](t)(berlin.Admin().Status(t.Context())).Ledger.Voters == 2
+	})
+	wantNoText(t, logIn(t, berlin).Open("/health").WantText("uploads stop if either site fails"), "Add a second site")
+}
