@@ -3,11 +3,14 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
 )
 
 // DuplicateHint is the hint for two running nodes with the same identity.
@@ -101,6 +104,14 @@ func (d *Duplicates) OwnDuplicate() string {
 		return ""
 	}
 	return d.ownDuplicate
+}
+
+// CheckUnique returns an error with a hint while a second node uses this node's key.
+func (d *Duplicates) CheckUnique() error {
+	if address := d.OwnDuplicate(); address != "" {
+		return errhint.Add(fmt.Errorf("another running node, at %s, has this node's identity", address), DuplicateHint)
+	}
+	return nil
 }
 
 // setExpectedRecord remembers the expected content of this node's member record.

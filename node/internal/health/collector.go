@@ -108,7 +108,7 @@ func (c *Collector) collect(ctx context.Context, accounts *survey, withFiles boo
 	state.UnreachableFrom = c.Cluster.MembersNotReachingUs()
 	// Readiness returns the reason why the node cannot accept attachments, or "" if it can.
 	state.Unready = c.Reporter.Readiness()
-	state.Duplicate = c.Cluster.Duplicates.OwnDuplicate()
+	state.Duplicate = c.Cluster.Duplicates.CheckUnique()
 	state.BackupFailure = c.Schedule.Failure()
 	state.BackupRunStarted, state.BackupRunError = c.Schedule.LastRun()
 	state.BackupRefusal = c.Backups.Refusal()

@@ -3,8 +3,8 @@ package checks
 import (
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/cluster"
 )
 
 // This file reports what restoring or moving a node can leave behind.
@@ -23,9 +23,9 @@ func (s State) scimAfterRestore() []apitypes.Finding {
 }
 
 func (s State) duplicate() []apitypes.Finding {
-	if s.Duplicate == "" {
+	if s.Duplicate == nil {
 		return nil
 	}
 	return []apitypes.Finding{subject{check: "identity"}.finding(apitypes.Failure,
-		"another running node, at "+s.Duplicate+", has this node's identity", "mail and uploads may fail on both", cluster.DuplicateHint)}
+		s.Duplicate.Error(), "mail and uploads may fail on both", errhint.Of(s.Duplicate))}
 }

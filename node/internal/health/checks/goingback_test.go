@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +21,7 @@ func TestGoingBack(t *testing.T) {
 		t.Error("a healthy node has a finding")
 	}
 	s.LacksSCIMToken = true
-	s.Duplicate = "/ip4/192.0.2.1"
+	s.Duplicate = errors.New("a copy at /ip4/192.0.2.1")
 	if !reports(s, "SCIM") || !reports(s, "/ip4/192.0.2.1") {
 		t.Errorf("got %+v", s.Evaluate())
 	}

@@ -75,8 +75,8 @@ type State struct {
 	BackupJournalFailure error
 	BackupChanges        backups.ChangesStatus
 
-	LacksSCIMToken bool   // set only after a restore or a rollback
-	Duplicate      string // the address of a running copy of this node, if there is one
+	LacksSCIMToken bool  // set only after a restore or a rollback
+	Duplicate      error // names a running copy of this node, if there is one
 	Restored       links.RestoredRecord
 	Rollback       Rollback
 

@@ -355,8 +355,8 @@ func (r *Reporter) warnMachine(s apitypes.Status, warn warnFunc) {
 	for _, skew := range r.ClockWarnings() {
 		warn("%s: if the time is wrong, %s", skew, cluster.ClockHint)
 	}
-	if duplicate := r.Cluster.Duplicates.OwnDuplicate(); duplicate != "" {
-		warn("another running node, at %s, has this node's identity: %s", duplicate, cluster.DuplicateHint)
+	if err := r.Cluster.Duplicates.CheckUnique(); err != nil {
+		warn("%s: %s", err, cluster.DuplicateHint)
 	}
 	if s.Store.Free < s.Store.Reserve {
 		warn("free space is below the reserve: this node stores nothing until space is freed. " +
