@@ -13,11 +13,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 )
 
 func awaitChanges(t *testing.T, n *nodetest.Node) {
@@ -262,4 +264,29 @@ func loseNodeWhileSending(t *testing.T, c node.Config, seed uint64, cutOff func(
 	if saved == 0 || lag > backups.MaxLag {
 		t.Errorf("%d of %d messages were saved, with a lag of %s", saved, len(links), lag)
 	}
+}
+
+func TestOtherNodeWaitsUntilItsFileIsBackedUp(t *testing.T) {
+	t.Parallel()
+	berlin, paris, _ := nodetest.StartPair(t, func(c *node.Config) {
+		c.Backup.Dir = "/backup"
+		must.OK(t, c.Seams.FS.MkdirAll("/backup", 0o700))
+	})
+	awaitChanges(t, paris)
+	nodetest.Eventually(t, "the schedule to be known", func() bool {
+		return len(must.Value[apitypes.BackupStatus](t)(backups.Admin{Operator: berlin.Operator()}.BackupStatus(t.Context())).Targets) == 1
+	})
+	keys := must.Value[api.KeysResponse](t)(berlin.Admin().BackupKeys(t.Context())).Keys
+	ann := nodetest.NewEmployee(t, berlin, "ann")
+	sent := ann.PrepareMail("a.txt", "text")
+	link := ann.Send(sent)
+	must.OK(t, berlin.Backups.AwaitScheduledBackup(t.Context(), blobs.MessageKey(ann.ID, sent.Sending.ID), func() {}))
+
+	target := vfs.NewMem()
+	paris.Cluster.Lifecycle.Abandon()
+	must.OK(t, paris.Close())
+	nodetest.CopyDir(t, paris.Config.Seams.FS, target, "/backup")
+	c := nodetest.Config(t)
+	must.Value[node.Restored](t)(node.Restore(t.Context(), c, node.RestoreOptions{FS: target, From: "/backup", Keys: keys, Lost: true}))
+	nodetest.WantEqual(t, "the link", contentAt(t, nodetest.Start(t, c), link), "text")
 }
