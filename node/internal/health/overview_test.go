@@ -98,9 +98,10 @@ func TestOverviewWithAFilterOnANodeThatHangsAndStops(t *testing.T) {
 	paris := nodetest.JoinNode(t, berlin, func(c *node.Config) {
 		c.Mail.Filters = []node.Filter{{Listen: "127.0.0.1:0", Protocol: "milter", Direction: "out"}}
 	})
-	wantNoText(t, awaitText(t, tab, "/health", "2 of 8 done"), noServer)
 	awaitText(t, tab, "/admin/cluster", `paris</bdi> <span class="badge good">Connected`)
 	awaitText(t, tab, "/admin/cluster", "changes: 2 of 2").WantText("too few voters remain")
+	awaitText(t, tab, "/health", "Add a witness") // so the second site does not count as done
+	wantNoText(t, awaitText(t, tab, "/health", "1 of 8 done"), noServer)
 
 	paris.Cluster.Net.Bulk().Handle("mailstats/1", dht.Member, func(s network.Stream) {
 		<-paris.Cluster.Lifecycle.Context().Done()
