@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -48,8 +49,11 @@ type bucket struct {
 	ctx     context.Context
 	objects *objectstore.Bucket
 
-	listed map[string][]objectstore.Object // see withListedVersions
+	maxListed int // if set, a listing ends after that many files
 }
+
+// pageSize is the number of objects that S3 lists or deletes in one request.
+const pageSize = 1000
 
 // errProtected means that the credentials or an object lock prevent a deletion.
 var errProtected = errors.New("protected from deletion")
@@ -72,6 +76,9 @@ func (b bucket) list(prefix string) (files []fileInfo, err error) {
 			return nil, err
 		}
 		files = append(files, fileInfo{name: object.Key, size: object.Size, modified: object.Modified})
+		if len(files) == b.maxListed {
+			break
+		}
 	}
 	return files, nil
 }
@@ -120,16 +127,12 @@ func (b bucket) hide(name string) error {
 // removeVersions deletes each version by its ID, oldest first. A plain deletion would only hide the data in a
 // versioned bucket, even under an object lock, and deletion receipts would then omit a generation that still exists.
 func (b bucket) removeVersions(name string) error {
-	versions, isListed := b.listed[name]
-	if !isListed {
-		var err error
-		versions, err = b.objects.Versions(b.ctx, name)
-		if errors.Is(err, objectstore.ErrUnsupported) {
-			return b.objects.Delete(b.ctx, name)
-		}
-		if err != nil {
-			return err
-		}
+	versions, err := b.objects.Versions(b.ctx, name)
+	if errors.Is(err, objectstore.ErrUnsupported) {
+		return b.objects.Delete(b.ctx, name)
+	}
+	if err != nil {
+		return err
 	}
 	for _, v := range slices.Backward(versions) {
 		if v.Key != name {
@@ -142,17 +145,24 @@ func (b bucket) removeVersions(name string) error {
 	return nil
 }
 
-// withListedVersions returns a bucket that removes each of the present files under prefix with one request.
-func (b bucket) withListedVersions(prefix string) (bucket, error) {
-	versions, err := b.objects.Versions(b.ctx, prefix)
-	if errors.Is(err, objectstore.ErrUnsupported) || errors.Is(err, objectstore.ErrDenied) {
-		return b, nil
+// tryRemove removes files with few requests, and returns those for which that has worked. They must be in order.
+func (b bucket) tryRemove(files []fileInfo) (removed map[string]bool) {
+	prefix := files[0].name
+	for !strings.HasPrefix(files[len(files)-1].name, prefix) {
+		prefix = prefix[:len(prefix)-1]
 	}
-	b.listed = map[string][]objectstore.Object{}
-	for _, v := range versions {
-		b.listed[v.Key] = append(b.listed[v.Key], v)
+	listed, _ := b.objects.Versions(b.ctx, prefix) // remove reports the error
+	versions := map[string][]objectstore.Object{}
+	for _, v := range listed {
+		versions[v.Key] = append(versions[v.Key], v)
 	}
-	return b, err
+	var batch []objectstore.Object
+	for _, file := range files {
+		if len(versions[file.name]) == 1 { // otherwise their order matters
+			batch = append(batch, versions[file.name]...)
+		}
+	}
+	return b.objects.TryDeleteVersions(b.ctx, batch)
 }
 
 func (b bucket) create(name string, spool folder) (pendingFile, error) {
@@ -198,6 +208,8 @@ type rangeReader struct {
 	name   string
 	stream io.ReadCloser
 	next   int64 // the end of the previous read
+
+	isSequential bool // the first read starts the stream
 }
 
 func (r *rangeReader) ReadAt(p []byte, offset int64) (int, error) {
@@ -218,7 +230,7 @@ func (r *rangeReader) ReadAt(p []byte, offset int64) (int, error) {
 func (r *rangeReader) read(p []byte, offset int64) (err error) {
 	gap := offset - r.next
 	length := int64(-1)
-	if sequential := r.next > 0 && gap >= 0 && gap <= maxSkip; !sequential {
+	if sequential := (r.next > 0 || r.isSequential) && gap >= 0 && gap <= maxSkip; !sequential {
 		r.Close()
 		defer r.Close()
 		length = int64(len(p))

@@ -34,6 +34,9 @@ func TestBucket(t *testing.T) {
 	run("content of change sets", server.NewBucket, func(t *testing.T, _ *s3test.Bucket, target *Target) {
 		testGenerationReusesChangeSets(t, target)
 	})
+	run("requests for change sets", server.NewVersionedBucket, testRequestsForChangeSets)
+	run("change sets without batch deletion", server.NewBucket, testChangeSetsWithoutBatchDeletion)
+	run("locked change sets", server.NewLockedBucket, testLockedChangeSets)
 	run("resume", server.NewBucket, testBucketResume)
 	run("an outage is not damage", server.NewBucket, testBucketOutage)
 	run("concurrent runs", server.NewBucket, testBucketConcurrentRuns)

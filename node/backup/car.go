@@ -217,6 +217,8 @@ type carCache struct {
 	open    []openCAR // most recently used last
 	damaged map[uint64]*damagedCAR
 	ahead   *readAhead // if set, it supplies the files
+
+	isSequential bool // most of each file is read, in order
 }
 
 type openCAR struct {
@@ -242,6 +244,9 @@ func (c *carCache) file(number uint64) (randomReader, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if r, isRemote := f.(*rangeReader); isRemote {
+		r.isSequential = c.isSequential
 	}
 	if len(c.open) == maxOpenCARs {
 		c.open[0].f.Close()

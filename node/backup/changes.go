@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/valise-mail/valise/internal/base/errhint"
 )
 
 // This file finds the change sets that continue a generation. A change set has the format of a version 1 ledger file. Its
@@ -22,8 +24,9 @@ const (
 	entryDeleted = 0
 	entryPresent = 1
 
-	// maxCachedChangeSet is the size up to which a change set is downloaded only once for all readings.
+	// Small change sets are downloaded only once for all readings, up to a total for each chain.
 	maxCachedChangeSet = 128 << 10
+	maxCachedChain     = 32 << 20
 )
 
 // A changeLink is the part of a Header that only a change set has.
@@ -81,6 +84,11 @@ func (t *Target) listChanges(generation uint64) ([]fileInfo, error) {
 
 // readChangeSet verifies a file. It returns ErrDamaged for one that is torn.
 func (t *Target) readChangeSet(file fileInfo) (s *changeSet, err error) {
+	defer func() {
+		if isDamage(err) {
+			t.noteChangeFile(file.name)
+		}
+	}()
 	s = &changeSet{file: file, cars: map[uint64]int64{}}
 	if file.size <= maxCachedChangeSet {
 		if s.data, err = t.readFile(file.name); err != nil {
@@ -149,10 +157,32 @@ func (t *Target) laterThan(generation Header) (later []*changeSet, _ error) {
 		if !s.isAfter(generation) {
 			break
 		}
+		s.data = nil
 		later = append(later, s)
 	}
 	slices.Reverse(later)
 	return later, nil
+}
+
+// LatestAfter returns the header of the last readable change set after a generation, or else the generation's own. It does
+// not check the earlier change sets, and so needs few requests.
+func (t *Target) LatestAfter(generation Header) (Header, error) {
+	for _, number := range []uint64{generation.State, generation.State - 1} {
+		files, err := t.listChanges(number)
+		if err != nil {
+			return generation, err
+		}
+		for _, file := range slices.Backward(files) {
+			switch s, err := t.readChangeSet(file); {
+			case isDamage(err) || errors.Is(err, os.ErrNotExist):
+			case err == nil && (number == generation.State || s.isAfter(generation)):
+				return s.header, nil
+			default:
+				return generation, err
+			}
+		}
+	}
+	return generation, nil
 }
 
 // A chain is a generation with the change sets that lead to the latest state that can be restored.
@@ -164,7 +194,7 @@ type chain struct {
 
 // sets returns the change sets, oldest first.
 func (c chain) sets() (sets []*changeSet) {
-	for s := c.tip; s.previous != nil; s = s.previous {
+	for s := c.tip; s != nil && s.previous != nil; s = s.previous {
 		sets = append(sets, s)
 	}
 	slices.Reverse(sets)
@@ -172,7 +202,8 @@ func (c chain) sets() (sets []*changeSet) {
 }
 
 // readChain needs no keys. A writer that finds damage continues from the last intact change set, so the files form a tree.
-func (b *Backup) readChain() (chain, error) {
+// The chain avoids the files in damaged.
+func (b *Backup) readChain(damaged ...string) (chain, error) {
 	t := b.target
 	root := &changeSet{header: b.Header, raw: b.rawHeader}
 	c := chain{tip: root}
@@ -188,12 +219,16 @@ func (b *Backup) readChain() (chain, error) {
 	}
 
 	reachable := map[string]*changeSet{string(root.id()): root}
+	cached := 0
 	add := func(s *changeSet) {
+		if cached += len(s.data); cached > maxCachedChain {
+			s.data = nil
+		}
 		s.previous = reachable[string(s.header.Changes.Follows)]
 		if s.spans(b.Header) {
 			s.previous = root
 		}
-		if err := s.checkUsable(carSizes); err != nil {
+		if err := cmp.Or(s.checkUsable(carSizes), s.checkNotIn(damaged)); err != nil {
 			c.lost = cmp.Or(c.lost, err)
 			return
 		}
@@ -209,7 +244,7 @@ func (b *Backup) readChain() (chain, error) {
 		case err == nil:
 			add(s)
 		case isDamage(err) || errors.Is(err, os.ErrNotExist):
-			c.lost = cmp.Or(c.lost, err)
+			c.lost = cmp.Or(c.lost, errhint.As(err, ErrDamaged))
 		default:
 			return c, err
 		}
@@ -222,8 +257,8 @@ func (s *changeSet) checkUsable(carSizes map[uint64]int64) error {
 		return fmt.Errorf("the changes before %s are missing: %w", s.file.name, ErrDamaged)
 	}
 	for number, size := range s.cars {
-		if carSizes[number] < size {
-			return fmt.Errorf("%s is missing or too short: %w", carPath(number), ErrDamaged)
+		if err := checkSize(carPath(number), carSizes[number], size); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -146,7 +147,7 @@ func (f fillingFile) publish() error {
 
 // A followedTarget is a node that writes generations and change sets.
 type followedTarget struct {
-	t        *testing.T
+	t        testing.TB
 	src      *changingSource
 	target   *Target
 	cfg      Config
@@ -318,7 +319,7 @@ func testGenerationReusesChangeSets(t *testing.T, target *Target) {
 		}
 		for remaining := range 2 {
 			summary, err := f.write(true)
-			files, listErr := target.listAllChanges()
+			files, listErr := target.oldestChangeSets()
 			if err != nil || listErr != nil || summary.New > 0 || len(files) != 1-remaining {
 				t.Errorf("run %d wrote %d blocks, and left the change sets %v: %v, %v", remaining, summary.New, files, err, listErr)
 			}
@@ -354,6 +355,23 @@ func TestChangeSetWaitsForItsContent(t *testing.T) {
 		f.src.unavailable = nil
 		wantError(t, f.append(), nil)
 		f.wantCurrent()
+	})
+}
+
+func TestIncompleteGenerationExcusesOnlyItsOwnGaps(t *testing.T) {
+	t.Parallel()
+	f := &followedTarget{t: t, src: newChangingSource(), target: Folder(vfs.NewMem(), backupDir)}
+	f.follow(func() {
+		f.src.toggle("a1")
+		f.src.unavailable = maps.Clone(f.src.roots)
+		wantError(t, errorOf(f.write(true)), ErrIncomplete)
+		for root := range f.src.roots {
+			f.src.commit("r" + root.String())
+		}
+		wantError(t, f.append(), nil)
+		f.src.toggle("b1")
+		f.src.unavailable = maps.Clone(f.src.roots)
+		wantError(t, f.append(), ErrUnavailable)
 	})
 }
 
@@ -434,4 +452,15 @@ func FuzzChangeSet(f *testing.F) {
 			t.Errorf("got %v", err)
 		}
 	})
+}
+
+func TestGoldenFieldsOfChangeSets(t *testing.T) {
+	t.Parallel()
+	var h Header
+	var c conditionFile
+	const golden = `{"attempt":7,"rescued":true,"damaged_changes":["f"]}`
+	wantError(t, errors.Join(json.Unmarshal([]byte(golden), &h), json.Unmarshal([]byte(golden), &c)), nil)
+	if h.Attempt != 7 || !h.Rescued || len(c.DamagedChanges) != 1 {
+		t.Errorf("decoded %+v and %+v", h, c)
+	}
 }

@@ -13,7 +13,10 @@ import (
 // This file passes the content of change sets on to the next generation, and then removes them.
 
 // adoptChanges indexes the blocks of the change sets after base, so that a run does not write them again.
-func (w *writer) adoptChanges(base *Backup, files []fileInfo) error {
+func (w *writer) adoptChanges(base *Backup) error {
+	if w.cfg.AwaitChanges != nil {
+		w.cfg.AwaitChanges()
+	}
 	c, err := base.readChain()
 	if err != nil {
 		return err
@@ -39,19 +42,27 @@ func (w *writer) adoptChanges(base *Backup, files []fileInfo) error {
 			return err
 		}
 	}
+	if w.target.remote {
+		return nil
+	}
+	files, err := w.target.listCARs()
 	for _, file := range files {
-		if w.fromChanges[file.number] && !w.target.remote {
-			if err := w.adoptCAR(file); err != nil {
-				return err
-			}
+		if err == nil && w.fromChanges[file.number] {
+			err = w.adoptCAR(file)
 		}
 	}
-	return nil
+	return err
 }
 
-// listAllChanges returns the change sets, oldest first. The number of each is its generation.
-func (t *Target) listAllChanges() ([]fileInfo, error) {
-	files, err := t.listNumbered(changesDir+"/", func(name string) (uint64, bool) {
+// oldestChangeSets returns the first change sets, at most one page of a listing. Under an object lock, there may be those of
+// months. The number of each is its generation.
+func (t *Target) oldestChangeSets() ([]fileInfo, error) {
+	lister := t
+	if b, isBucket := t.storage.(bucket); isBucket {
+		b.maxListed = pageSize
+		lister = &Target{storage: b}
+	}
+	files, err := lister.listNumbered(changesDir+"/", func(name string) (uint64, bool) {
 		generation, _, ok := parseChangesName(name)
 		return generation, ok
 	})
@@ -62,10 +73,6 @@ func (t *Target) listAllChanges() ([]fileInfo, error) {
 // pruneChanges removes the change sets that the newest generation contains. It returns the CAR files that those from
 // during its run still need.
 func (t *Target) pruneChanges(newest Header) (cars []uint64, _ error) {
-	files, err := t.listAllChanges()
-	if err != nil || len(files) == 0 {
-		return nil, err
-	}
 	later, err := t.laterThan(newest)
 	if err != nil {
 		return nil, err
@@ -76,21 +83,21 @@ func (t *Target) pruneChanges(newest Header) (cars []uint64, _ error) {
 		cars = slices.AppendSeq(cars, maps.Keys(s.cars))
 	}
 
-	remover := t
-	if b, isBucket := t.storage.(bucket); isBucket {
-		listed, err := b.withListedVersions(changesDir + "/")
-		if err != nil {
+	for previous := ""; ; {
+		files, err := t.oldestChangeSets()
+		if err != nil || len(files) == 0 || files[0].name == previous {
+			return cars, err
+		}
+		previous = files[0].name
+		if _, err := t.removeExcept(files, func(f fileInfo) bool { return f.number >= newest.State || isLater[f.name] }); err != nil {
 			return nil, err
 		}
-		remover = &Target{storage: listed}
 	}
-	_, err = remover.removeExcept(files, func(f fileInfo) bool { return f.number >= newest.State || isLater[f.name] })
-	return cars, err
 }
 
 // oldestChanges returns the header of the oldest change set, or nil. If that is damaged, only State is set.
 func (t *Target) oldestChanges() (*Header, error) {
-	files, err := t.listAllChanges()
+	files, err := t.oldestChangeSets()
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -143,6 +144,7 @@ func (t *Target) verifyChanges(ctx context.Context, generation uint64, result *V
 	files := carCache{target: t}
 	defer files.close()
 	read := map[uint64]spans{}
+	var damage error
 	readOnce := func(loc location, id cid.Cid) error {
 		section := sectionOf(loc, id)
 		if err := context.Cause(ctx); err != nil || read[loc.car].contains(section) {
@@ -150,15 +152,21 @@ func (t *Target) verifyChanges(ctx context.Context, generation uint64, result *V
 		}
 		read[loc.car] = read[loc.car].with(section)
 		_, err := files.read(loc, id)
+		if errors.Is(err, ErrDamaged) { // continue, so that all damaged files are noted
+			damage = cmp.Or(damage, err)
+			return nil
+		}
 		return err
 	}
 	for _, s := range c.sets() {
 		if err = t.visitChangeSet(s, visitor{block: readOnce}); err != nil {
 			break
 		}
-		result.ChangesUntil = s.header.At
+		if damage == nil {
+			result.ChangesUntil = s.header.At
+		}
 	}
-	if err = errors.Join(err, c.lost); err == nil {
+	if err = errors.Join(err, damage, c.lost); err == nil {
 		return nil
 	}
 	if states, _ := t.listStates(); slices.ContainsFunc(states, func(f fileInfo) bool { return f.number > generation }) {

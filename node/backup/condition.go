@@ -53,6 +53,8 @@ type conditionFile struct {
 	Verified map[uint64]time.Time `json:"verified,omitempty"`
 	Rotation rotation             `json:"rotation,omitzero"`
 	Locks    lockRecord           `json:"locks,omitzero"`
+	// DamagedChanges names files of change sets. See changesdamage.go.
+	DamagedChanges []string `json:"damaged_changes,omitempty"`
 
 	// What the last run left behind, so that a loss is noticed. See kept.go.
 	Kept       []uint64 `json:"kept,omitempty"`

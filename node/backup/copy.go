@@ -401,6 +401,8 @@ func (w *writer) repack() error {
 	if err := w.sortByLocation(func(car uint64) bool { return toRepack[car] }); err != nil {
 		return err
 	}
+	w.cars.isSequential = true
+	defer func() { w.cars.isSequential = false }()
 	return w.index.eachLocation(func(loc location, id []byte) error {
 		c, err := cid.Cast(id)
 		if err != nil {

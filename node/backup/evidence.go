@@ -97,6 +97,9 @@ func (t *Target) noteBlock(loc location, c cid.Cid, cause error) {
 	f := faultOf(carPath(loc.car), cause)
 	f.Blocks = []string{c.String()}
 	f.Spans = spans{sectionOf(loc, c)}
+	if isFollowerCAR(loc.car) {
+		t.noteChangeFile(f.File)
+	}
 
 	e := t.evidence()
 	e.mu.Lock()
@@ -220,6 +223,7 @@ func (t *Target) saveReport(faults []storedFault) bool {
 // StoreEvidence stores the evidence of damage that was found while reading, as Close does. If that reaches neither the
 // target nor the directory of ReportTo, it returns an error that tells the operator what to do.
 func (t *Target) StoreEvidence() error {
+	t.storeDamagedChanges()
 	if !t.hasNotes() || t.Passive {
 		return nil
 	}

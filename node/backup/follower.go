@@ -20,6 +20,9 @@ import (
 
 // This file appends change sets to a target, between its generations and during their runs.
 
+// maxUnindexed bounds the content that a Follower may upload although the target has it.
+const maxUnindexed = 64 << 20
+
 // A ChangeSource is a Source that also knows which ledger entries have changed.
 type ChangeSource interface {
 	Source
@@ -75,9 +78,9 @@ func Follow(cfg Config, src ChangeSource, fn func(*Follower) error) error {
 // pruning spares only the files that it and the change sets before it use.
 func (f *Follower) Reload() { f.base = nil }
 
-// Append brings the target up to date, and returns the header of its latest state, with the number of its newest
-// generation. It writes nothing if the source reports
-// no change. After an error it can be called again, and reuses the CAR files that were finished.
+// Append brings the target up to date, and returns the header of its latest state, with the number and the missing blocks of
+// its newest generation. It writes nothing if the source reports no change. After an error it can be called again, and reuses
+// the CAR files that were finished.
 func (f *Follower) Append(ctx context.Context) (Header, error) {
 	w := f.w
 	err := f.load(ctx)
@@ -97,6 +100,7 @@ func (f *Follower) Append(ctx context.Context) (Header, error) {
 	w.cars.close()
 	latest := f.chain.tip.header
 	latest.State = f.base.Header.State
+	latest.MissingBlocks = f.base.Header.MissingBlocks
 	return latest, nil
 }
 
@@ -117,11 +121,14 @@ func (f *Follower) load(ctx context.Context) error {
 	case !base.Header.Restored.Equal(w.cfg.Restored):
 		return fmt.Errorf("%s has no generation since the last restore or rollback: %w", t, ErrNoGeneration)
 	}
-	f.chain, err = base.readChain()
+	if err := w.findDamagedCARs(ctx); err != nil {
+		return err
+	}
+	f.chain, err = base.readChain(w.damagedChanges...)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(t.makeDir(changesDir), f.findCARs(ctx, base), f.src.Announce(ctx, base.Header)); err != nil {
+	if err := cmp.Or(t.makeDir(changesDir), f.findCARs(base), f.src.Announce(ctx, base.Header)); err != nil {
 		return err
 	}
 	f.base = base
@@ -144,9 +151,9 @@ func (f *Follower) isOwn() bool {
 	return slices.ContainsFunc(f.written, func(id []byte) bool { return bytes.Equal(id, tip.id()) })
 }
 
-// findCARs sets w.carSizes to the files that pruning spares while base is the newest generation. The index is built only
-// once, because that takes time in proportion to the whole target. It therefore lacks the blocks that later runs add.
-func (f *Follower) findCARs(ctx context.Context, base *Backup) error {
+// findCARs sets w.carSizes to the files that pruning spares while base is the newest generation. Building the index
+// takes time in proportion to the whole target, so that waits until runs have added maxUnindexed bytes.
+func (f *Follower) findCARs(base *Backup) error {
 	w, t := f.w, f.w.target
 	spared := map[uint64]bool{}
 	for _, s := range f.chain.sets() {
@@ -159,13 +166,17 @@ func (f *Follower) findCARs(ctx context.Context, base *Backup) error {
 		return nil
 	}})
 	files, listErr := t.listCARs()
-	if err := cmp.Or(err, listErr, w.findDamagedCARs(ctx)); err != nil {
+	if err := cmp.Or(err, listErr); err != nil {
 		return err
 	}
 
 	w.carSizes, w.resized = map[uint64]int64{}, map[uint64]bool{}
 	var leftOver []fileInfo
+	var unindexed int64
 	for _, file := range files {
+		if _, isIndexed := f.indexed[file.number]; !isIndexed && spared[file.number] && !isFollowerCAR(file.number) {
+			unindexed += file.size
+		}
 		isLeftOver := !spared[file.number] && isFollowerCAR(file.number) && file.number >= firstCARAfter(base.Header.State)
 		if (spared[file.number] || isLeftOver) && !w.damaged[file.number] {
 			w.carSizes[file.number] = file.size
@@ -176,7 +187,7 @@ func (f *Follower) findCARs(ctx context.Context, base *Backup) error {
 	}
 	// A random start keeps a number from being used for two files, even by a copy of this node.
 	w.nextCAR = firstCARAfter(base.Header.State) + followerCARs + mathrand.Uint64N(followerCARs/2)
-	if f.indexed != nil && f.isOwn() && !slices.ContainsFunc(files, f.isReplaced) {
+	if f.indexed != nil && f.isOwn() && unindexed < maxUnindexed && !slices.ContainsFunc(files, f.isReplaced) {
 		return nil
 	}
 	f.indexed = nil
@@ -337,15 +348,21 @@ func (f *Follower) eachDifference(s Snapshot, fn func(key []byte, current side) 
 	return eachListedChange(s, fn)
 }
 
-// copyRoots makes the blocks of the change set durable. It accepts missing ones only if the generation already lacks some.
+// copyRoots makes the blocks of the change set durable. It accepts only those as missing that the generation lacks too.
 func (f *Follower) copyRoots(ctx context.Context) error {
 	w := f.w
 	err := w.index.eachCID(prefixRoot, func(root cid.Cid) error {
 		complete, err := w.copyRoot(ctx, &rootPass{root: root, failuresLeft: 1})
-		if err == nil && !complete && f.base.Header.MissingBlocks == 0 {
-			return fmt.Errorf("content %s: %w", root, ErrUnavailable)
+		if err != nil || complete {
+			return err
 		}
-		return err
+		if _, err := w.copyRoot(ctx, &rootPass{root: root, recordMissing: true}); err != nil {
+			return err
+		}
+		err = w.target.visitState(f.base.Header.State, visitor{missing: func(c cid.Cid) {
+			_ = w.index.delete(cidKey(prefixMissing, c)) // otherwise the change set fails below
+		}})
+		return cmp.Or(err, w.index.eachCID(prefixMissing, func(cid.Cid) error { return fmt.Errorf("content %s: %w", root, ErrUnavailable) }))
 	})
 	return cmp.Or(err, w.finishCAR())
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-func wantError(t *testing.T, got, want error) {
+func wantError(t testing.TB, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {
 		t.Fatalf("got error %v, want %v", got, want)

@@ -31,6 +31,12 @@ func (w *writer) findDamagedCARs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	w.damagedChanges = known.DamagedChanges
+	for _, name := range known.DamagedChanges {
+		if number, ok := parseCARPath(name); ok {
+			w.damaged[number] = true
+		}
+	}
 	if slices.ContainsFunc(known.Faults, storedFault.hasUnknownExtent) {
 		x, err := w.target.reexamine(ctx, known.Faults)
 		if errors.Is(err, ErrNone) {
@@ -78,6 +84,7 @@ func (w *writer) heal(ctx context.Context, pruned *Pruned) error {
 	var due []storedFault
 	err = t.record(func(c *conditionFile) {
 		c.forget(remaining.lacks)
+		c.forgetDamagedChanges(h.State)
 		if h.State >= c.Newest {
 			c.Newest = h.State
 			c.Kept = w.kept(*pruned)

@@ -74,7 +74,11 @@ func (w *writer) lockLike(b bucket, ledger objectstore.Object) error {
 	group.SetLimit(parallelLockUpdates)
 	for _, name := range w.filesSince(done, segments) {
 		group.Go(func() error {
-			err := b.objects.ExtendLock(ctx, name, ledger.LockMode, done.Until)
+			extend := b.objects.ExtendLock
+			if car, isCAR := parseCARPath(name); isCAR && w.fromChanges[car] {
+				extend = b.objects.ExtendNewLock
+			}
+			err := extend(ctx, name, ledger.LockMode, done.Until)
 			if errors.Is(err, objectstore.ErrNotFound) { // a merged segment, or damage that a survey reports
 				return nil
 			}

@@ -147,20 +147,30 @@ func (t *Target) pruneCompanions(newest uint64, kept map[uint64]bool) error {
 // removeExcept removes files, oldest first, and returns their size. It gives up after several protected files in a
 // row, because the newer ones are then protected too.
 func (t *Target) removeExcept(files []fileInfo, needed func(fileInfo) bool) (size int64, err error) {
-	const maxRefusals = 8
-	refusals := 0
-	for _, file := range files {
-		if needed(file) || refusals == maxRefusals {
+	const maxRefusals, minBatch = 8, 16
+	files = slices.DeleteFunc(slices.Clone(files), needed)
+	b, isBucket := t.storage.(bucket)
+	var removed map[string]bool // by the last batch
+	batchEnd, refusals := 0, 0
+	for i, file := range files {
+		var err error
+		if !removed[file.name] {
+			err = t.remove(file.name)
+		}
+		if errors.Is(err, errProtected) {
+			if refusals++; refusals == maxRefusals {
+				break
+			}
 			continue
 		}
-		switch err := t.remove(file.name); {
-		case errors.Is(err, errProtected):
-			refusals++
-		case err != nil:
+		if err != nil {
 			return size, err
-		default:
-			refusals = 0
-			size += file.size
+		}
+		refusals = 0
+		size += file.size
+		if isBucket && i >= batchEnd && len(files)-i > minBatch { // this file has shown that a batch may succeed
+			batchEnd = min(i+1+pageSize, len(files))
+			removed = b.tryRemove(files[i+1 : batchEnd])
 		}
 	}
 	return size, nil

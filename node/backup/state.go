@@ -113,6 +113,10 @@ type Header struct {
 	// Incarnation is a random ID of one start of a node that writes change sets. Ledger indexes order the states that share it.
 	Incarnation string      `json:"incarnation,omitempty"`
 	Changes     *changeLink `json:"changes,omitempty"` // set only in a change set
+	// Attempt is the source's count of change sets. A source with a lower one has been rolled back.
+	Attempt uint64 `json:"attempt,omitempty"`
+	// Rescued marks a generation that a later history has made from the change sets of this one.
+	Rescued bool `json:"rescued,omitempty"`
 
 	// MissingBlocks is 0 for a complete state. It is counted from the block records, because the header is
 	// written before any block is read. The count omits blocks below a missing manifest.

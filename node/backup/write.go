@@ -87,6 +87,8 @@ type Config struct {
 
 	// Incarnation is as in the Header. It is empty unless a Follower on this node writes to the target.
 	Incarnation string
+	// AwaitChanges, if set, lets that Follower catch up, so that the run and it do not upload the same content.
+	AwaitChanges func()
 	// Publish, if set, calls the function that makes the generation visible. Meanwhile, that Follower must be idle.
 	Publish func(publish func() error) error
 }
@@ -210,6 +212,7 @@ type writer struct {
 
 	foundIncomplete bool            // the last snapshot lacked blocks
 	fromChanges     map[uint64]bool // the CAR files that only change sets have used so far
+	damagedChanges  []string        // as in the condition
 	isFollower      bool            // it copies the blocks of change sets
 }
 
@@ -261,7 +264,7 @@ func (w *writer) indexExistingBlocks() error {
 		if err := w.indexPreviousState(base.Header.State, files); err != nil {
 			return err
 		}
-		if err := w.adoptChanges(base, files); err != nil {
+		if err := w.adoptChanges(base); err != nil {
 			return err
 		}
 	}

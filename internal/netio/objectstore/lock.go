@@ -18,9 +18,20 @@ func (b *Bucket) ExtendLock(ctx context.Context, key, mode string, until time.Ti
 	if object.RetainUntil.After(time.Now()) {
 		mode = object.LockMode
 	}
-	options := minio.PutObjectRetentionOptions{
-		Mode: new(minio.RetentionMode(mode)), RetainUntilDate: &until, VersionID: object.VersionID,
+	return b.setLock(ctx, key, object.VersionID, mode, until)
+}
+
+// ExtendNewLock is like ExtendLock, and saves a request if the object still has the bucket's default lock. Servers refuse to
+// shorten or weaken a lock.
+func (b *Bucket) ExtendNewLock(ctx context.Context, key, mode string, until time.Time) error {
+	if b.setLock(ctx, key, "", mode, until) == nil {
+		return nil
 	}
+	return b.ExtendLock(ctx, key, mode, until)
+}
+
+func (b *Bucket) setLock(ctx context.Context, key, versionID, mode string, until time.Time) error {
+	options := minio.PutObjectRetentionOptions{Mode: new(minio.RetentionMode(mode)), RetainUntilDate: &until, VersionID: versionID}
 	return b.retry("extend the lock of", key).do(ctx, func() error {
 		return b.client.PutObjectRetention(ctx, b.location.Bucket, b.prefix+key, options)
 	})
