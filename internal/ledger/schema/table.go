@@ -81,6 +81,7 @@ var table = map[string][]Kind{
 	"node/internal/backups": {
 		{"nb", 1, Restored, Unwatched, "generations in a backup target"},
 		{"nsb", 1, Dropped, Unwatched, "last keys file and restore test"},
+		{"nsn", 1, Dropped, Unwatched, "count of change sets"},
 		{"nsp", 1, Dropped, Unwatched, "backup schedule and latest run of a node"},
 	},
 	"node/internal/backups/journal": {

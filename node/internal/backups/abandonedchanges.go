@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,20 +10,43 @@ import (
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/node/backup"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/keyring"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/replication/copies"
 )
 
-// After a rollback, the change sets in a target may hold the only copy of the newest links. The next generation would prune
-// them, so this file first turns them into a generation of the abandoned history, which is kept like the others.
+// After a rollback, or a restore of an earlier state, the change sets in a target may hold the only copy of the newest links.
+// The next generation would prune them, so this file first turns them into a generation of the abandoned history, which is kept
+// like the others.
 
-// keepAbandonedChanges does nothing unless the target's newest generation precedes a rollback, and has change sets.
-func (b *Backups) keepAbandonedChanges(ctx context.Context, cfg backup.Config, live *source) error {
-	if !cfg.RolledBack {
+// findSaved describes a target's latest state if this node is the whole cluster, and has lost that state.
+func (b *Backups) findSaved(c comparison) *links.SavedState {
+	isLost := records.ViewOr(b.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
+		generation, generationErr := hasAbandoned(tx, c.newest)
+		changes, err := hasAbandonedChanges(tx, c.latest)
+		return generation || changes, errors.Join(generationErr, err)
+	})
+	location, err := CanonicalLocation(c.target.String())
+	if !isLost || err != nil || len(b.Cluster.Members.All()) > 1 {
 		return nil
+	}
+	saved := &links.SavedState{Target: location, Generation: c.newest.State, At: c.latest.At, IsManual: !b.Plan().isTarget(location)}
+	if c.latest.Changes != nil {
+		saved.Generation++
+	}
+	return saved
+}
+
+// keepAbandonedChanges does nothing unless the target's newest generation is from before the last restore or rollback.
+func (b *Backups) keepAbandonedChanges(ctx context.Context, cfg backup.Config, live *source, startOver bool) error {
+	marker, err := b.loadRestored()
+	if err != nil || marker.At.IsZero() || marker.Rollback != nil && marker.Rollback.Reclaimed {
+		return err
 	}
 	saved, err := cfg.Target.Open(backup.Selector{})
 	if errors.Is(err, backup.ErrNone) || errors.Is(err, backup.ErrDamaged) {
@@ -31,29 +55,71 @@ func (b *Backups) keepAbandonedChanges(ctx context.Context, cfg backup.Config, l
 	if err != nil || saved.Header.Cluster != cfg.Cluster || !saved.Header.Restored.Before(cfg.Restored) {
 		return err
 	}
+	if marker.Rollback == nil && !b.isRecorded(saved.Header) { // the original is still running, so the run may be refused
+		return nil
+	}
+	if !startOver && !marker.RecoverableBefore(b.Cluster.Now()).IsZero() {
+		if err := b.checkRescuable(cfg.Target, saved.Header); err != nil {
+			return err
+		}
+	}
+	last, err := b.rescueChanges(ctx, cfg, live, saved, marker)
+	if errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrKeys) { // that must not end all backups
+		b.Cluster.Log.WarnContext(ctx, "the changes from before the restore or rollback could not all be kept", "err", err)
+	} else if err != nil {
+		return fmt.Errorf("keep the changes from before the restore or rollback: %w", err)
+	}
+
+	return b.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error { // findSaved could not foresee such losses
+		marker, err := links.LoadRestored(tx)
+		if r := marker.Rollback; r != nil && r.Saved != nil && r.Saved.Target == live.dir {
+			r.Saved.Generation = last.State
+			r.Saved.At = last.At
+			records.Put(tx, links.RestoredKey, marker)
+		}
+		return err
+	})
+}
+
+// checkRescuable fails if only the operator's keys file can decrypt the changes after a generation.
+func (b *Backups) checkRescuable(target *backup.Target, generation backup.Header) error {
+	latest, err := target.LatestAfter(generation)
+	if err != nil || latest.Changes == nil || (&backup.Backup{Header: latest}).Check(b.exportKeys()) == nil {
+		return err
+	}
+	return errhint.Add(errors.New("it would replace changes from before the rollback, whose key was created after the snapshot"),
+		fmt.Sprintf(`restore them with your latest keys file, as "valise check" describes. To give them up, `+
+			`run "valise backup --start-over %s", or wait for a day`, shelltext.Argument(target.String())))
+}
+
+// rescueChanges adds a generation for the changes after saved, unless the cluster was restored from them. It returns the last
+// generation of their history, even with an error.
+func (b *Backups) rescueChanges(
+	ctx context.Context, cfg backup.Config, live *source, saved *backup.Backup, marker links.RestoredRecord,
+) (backup.Header, error) {
 	keys, fs := b.exportKeys(), cfg.ScratchFS
 	scratch := fs.PathJoin(b.Cluster.Dir, ScratchDir+"-abandoned")
-	if _, err := saved.IncludeChanges(keys, fs, fs.PathJoin(scratch, "changes")); err != nil || saved.Latest().Index == saved.Header.Index {
-		return err
+	skipped, err := saved.IncludeChanges(keys, fs, fs.PathJoin(scratch, "changes"))
+	last, latest := saved.Header, saved.Latest()
+	isRestored := marker.Rollback == nil && marker.BackupRestored.Equal(latest.Restored) && marker.BackupIndex >= latest.Index
+	if err != nil || latest.Index == last.Index || isRestored {
+		return last, cmp.Or(err, skipped)
 	}
 
 	cfg.Restored = saved.Header.Restored
 	cfg.RolledBack = false
 	cfg.Scheduled = false
 	cfg.Incarnation = ""
+	cfg.AwaitChanges = nil
 	cfg.Publish = nil
 	err = saved.View(keys, fs, scratch, func(view *backup.View) error {
-		_, err := backup.Write(ctx, cfg, &savedSource{source: live, view: view, latest: saved.Latest()})
+		summary, err := backup.Write(ctx, cfg, &savedSource{source: live, view: view, latest: latest})
+		if err == nil || errors.Is(err, backup.ErrIncomplete) {
+			last = summary.Header
+		}
 		return err
 	})
-	if errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrKeys) { // that must not end all backups
-		b.Cluster.Log.WarnContext(ctx, "the changes from before the rollback could not all be kept", "err", err)
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("keep the changes from before the rollback: %w", err)
-	}
-	return nil
+	return last, cmp.Or(err, skipped)
 }
 
 // A savedSource supplies a state that a target already has.
@@ -68,6 +134,7 @@ func (s *savedSource) State(_ context.Context, sink backup.StateSink) error {
 	header := s.latest
 	header.MissingBlocks = 0
 	header.Extra = true
+	header.Rescued = true
 	secret, _, err := s.backups.Cluster.Keys.Secret(keyring.Content, header.KeyEpoch)
 	if err != nil {
 		return err
@@ -104,29 +171,3 @@ func (s *savedSource) Blocks(ctx context.Context, _ cid.Cid, want []cid.Cid) ite
 
 // Refers implements backup.Source.
 func (*savedSource) Refers(context.Context, cid.Cid) (bool, error) { return true, nil }
-
-// An Abandoned is the last generation that the scheduled target got before a rollback.
-type Abandoned struct {
-	Target     string // empty unless this node has a scheduled target
-	Generation uint64 // 0 until the first backup after the rollback
-}
-
-// FindAbandoned contacts no target.
-func (b *Backups) FindAbandoned(tx *replication.Tx) (found Abandoned, _ error) {
-	plan := b.Plan()
-	location, err := CanonicalLocation(plan.Dir)
-	if plan.Dir == "" || err != nil {
-		return found, nil
-	}
-	found.Target = location
-	d, _ := b.loadDestinations() // Refusal reports the error
-	var r Record
-	_, err = records.Get(tx, Key(d.Folders[location]), &r)
-	// Only the generations of the current history have an index.
-	for i, s := range r.States {
-		if i+1 < len(r.States) && s.Index == 0 && r.States[i+1].Index > 0 && r.States[i+1].State > s.State {
-			found.Generation = s.State
-		}
-	}
-	return found, err
-}

@@ -144,7 +144,7 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	if plan.isTarget(dir) {
 		defer b.coordinate(ctx, &cfg)()
 	}
-	if err := b.keepAbandonedChanges(ctx, cfg, src); err != nil {
+	if err := b.keepAbandonedChanges(ctx, cfg, src, opts.StartOver); err != nil {
 		return apitypes.BackupDone{}, Hint(fmt.Errorf("backup to %s: %w", opts.Dir, err))
 	}
 	summary, err := backup.Write(ctx, cfg, src)
@@ -162,7 +162,7 @@ func (b *Backups) Write(ctx context.Context, opts Options) (apitypes.BackupDone,
 	}
 	if !opts.scheduled {
 		b.clearRefusals(ctx)
-		b.watch.manualBackups.Add(1)
+		b.watch.recoveries.Add(1)
 	}
 
 	result := summaryToAPI(summary)

@@ -59,6 +59,11 @@ func (s *changeSource) Snapshot(ctx context.Context, since uint64, fn func(backu
 		if err != nil {
 			return err
 		}
+		count, err := loadChangeCount(tx)
+		if err != nil {
+			return err
+		}
+		header.Attempt = count.Attempts
 		changed, from, err := s.recorder.Changed(ctx, tx, since)
 		if err != nil {
 			return err

@@ -3,8 +3,6 @@ package backups
 import (
 	"context"
 	"crypto/rand"
-	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -26,6 +24,7 @@ const (
 	bucketInterval = 20 * time.Second
 
 	maxRetryIntervals = 3       // between two attempts
+	checkIntervals    = 45      // between two checks of the earlier change sets
 	maxRecordedKeys   = 500_000 // beyond that, the whole ledger is compared with the target
 	changesScratchDir = "scratch-changes"
 )
@@ -37,14 +36,17 @@ type continuous struct {
 
 	starting sync.Mutex // held while the recorder is started or stopped
 	// writing is held while a change set is written, and while a run needs the writer to be idle.
-	writing sync.Mutex
+	writing   sync.Mutex
+	lastWrite time.Time // the start of the last attempt; guarded by writing
 
 	mu         sync.Mutex // guards the fields below
 	recorder   *replication.Recorder
-	unsaved    time.Time // when the oldest change was made that no snapshot has; zero if there is none
-	inFlight   time.Time // likewise for the change set that is being written
-	through    uint64    // the ledger index of the target's latest state
+	unsaved    time.Time      // when the oldest change was made that no snapshot has; zero if there is none
+	inFlight   time.Time      // likewise for the change set that is being written
+	through    uint64         // the ledger index of the target's latest complete state
+	written    backup.Changes // since the newest generation
 	failure    error
+	isRetrying bool // the last attempt failed, possibly without a failure to report
 	mustReload bool // a generation has been published
 	isAwaited  bool // a caller is waiting for the next change set
 }
@@ -95,6 +97,7 @@ func (b *Backups) stopRecording() {
 		c.recorder = nil
 		c.unsaved = time.Time{}
 		c.through = 0
+		c.written = backup.Changes{}
 		c.failure = nil
 	})
 }
@@ -117,13 +120,16 @@ func (b *Backups) coordinate(ctx context.Context, cfg *backup.Config) (release f
 		c.writing.Lock()
 	}
 	lock()
-	before := b.ChangesStatus()
-	isAlone := before.Lag > MaxLag
+	started := time.Now()
+	isAlone := b.ChangesStatus().Lag > MaxLag
 	if !isAlone {
 		c.writing.Unlock()
 	}
 
 	cfg.Incarnation = c.id()
+	if !isAlone {
+		cfg.AwaitChanges = func() { b.flushChanges(ctx) }
+	}
 	cfg.Publish = func(publish func() error) error {
 		if !isAlone {
 			lock()
@@ -131,7 +137,7 @@ func (b *Backups) coordinate(ctx context.Context, cfg *backup.Config) (release f
 		defer c.writing.Unlock()
 		isAlone = false
 		c.update(func() { c.mustReload = true })
-		if b.ChangesStatus().through != before.through { // confirm that the latest change sets continue this generation too
+		if c.lastWrite.After(started) { // confirm that the latest change sets continue this generation too
 			c.noteUnsaved(time.Now())
 		}
 		return publish()
@@ -139,6 +145,29 @@ func (b *Backups) coordinate(ctx context.Context, cfg *backup.Config) (release f
 	return func() {
 		if isAlone {
 			c.writing.Unlock()
+		}
+	}
+}
+
+// flushChanges returns once the target has the changes up to now, or the writer makes no headway.
+func (b *Backups) flushChanges(ctx context.Context) {
+	const poll, startTimeout = 20 * time.Millisecond, 2 * time.Second
+	defer lifecycle.Pause(ctx)()
+	c, start := &b.changes, time.Now()
+	lastActive := start
+	for b.mayWriteChanges(b.Plan()) && time.Since(lastActive) < startTimeout {
+		var isDone bool
+		c.update(func() {
+			isPending := !c.unsaved.IsZero() && c.unsaved.Before(start)
+			isWriting := !c.inFlight.IsZero() && c.inFlight.Before(start)
+			if isWriting {
+				lastActive = time.Now()
+			}
+			isDone = c.isRetrying || !isPending && !isWriting
+			c.isAwaited = c.isAwaited || isPending
+		})
+		if isDone || !lifecycle.Sleep(ctx, poll) {
+			return
 		}
 	}
 }
@@ -198,6 +227,7 @@ func (s *Schedule) followChanges(ctx context.Context, plan Plan) error {
 		ScratchFS: b.Cluster.FS, Scratch: b.Cluster.FS.PathJoin(b.Cluster.Dir, changesScratchDir),
 	}
 	b.changes.noteUnsaved(time.Now()) // this target may be another one
+	defer b.changes.update(func() { b.changes.written = backup.Changes{} })
 	return backup.Follow(cfg, src, func(follower *backup.Follower) error {
 		w := &changeWriter{backups: b, source: src, follower: follower, interval: folderInterval}
 		if objectstore.IsURL(plan.Dir) {
@@ -219,95 +249,4 @@ func (s *Schedule) followChanges(ctx context.Context, plan Plan) error {
 		}
 		return nil
 	})
-}
-
-// A changeWriter paces the change sets for one target.
-type changeWriter struct {
-	backups  *Backups
-	source   *changeSource
-	follower *backup.Follower
-	interval time.Duration
-
-	started time.Time     // the last attempt
-	delay   time.Duration // after a failure; otherwise 0
-	latest  backup.Header // of the target
-}
-
-func (w *changeWriter) isDue() bool {
-	b, c := w.backups, &w.backups.changes
-	var recorder *replication.Recorder
-	var isReloading bool
-	c.update(func() {
-		recorder = c.recorder
-		isReloading = c.mustReload
-	})
-	if !recorder.Knows(w.latest.Index) || !isReloading && b.hasLaterGeneration(w.latest) { // from another node
-		c.noteUnsaved(time.Now())
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	isAwaited := c.isAwaited && w.delay == 0
-	return !c.unsaved.IsZero() && (isAwaited || time.Since(w.started) >= max(w.interval, w.delay))
-}
-
-// write appends one change set, unless a run needs the writer to be idle.
-func (w *changeWriter) write(ctx context.Context) {
-	b, c := w.backups, &w.backups.changes
-	if !c.writing.TryLock() {
-		return
-	}
-	defer c.writing.Unlock()
-	var mustReload bool
-	c.update(func() {
-		mustReload = c.mustReload
-		w.source.recorder = c.recorder
-		c.inFlight = c.unsaved
-		c.unsaved = time.Time{}
-		c.mustReload = false
-		c.isAwaited = false
-	})
-	if mustReload || b.hasLaterGeneration(w.latest) {
-		w.follower.Reload()
-	}
-
-	w.started = time.Now()
-	var latest backup.Header
-	err := lifecycle.Contain(ctx, b.Cluster.Log, "continuous backup", func() (err error) {
-		latest, err = w.follower.Append(ctx)
-		return err
-	})
-	if err == nil {
-		w.source.recorder.Forget(latest.Index)
-		w.latest = latest
-		w.delay = 0
-	} else {
-		w.delay = min(max(2*w.delay, w.interval), maxRetryIntervals*w.interval)
-	}
-	c.update(func() {
-		if err == nil {
-			c.through = latest.Index
-		} else if !c.inFlight.IsZero() {
-			c.unsaved = c.inFlight
-		}
-		c.inFlight = time.Time{}
-	})
-	b.noteChangesResult(ctx, err)
-}
-
-func (b *Backups) noteChangesResult(ctx context.Context, err error) {
-	if errors.Is(err, backup.ErrNoGeneration) { // the schedule writes one within a minute, and reports its own failure
-		err = nil
-	}
-	if err != nil {
-		err = Hint(fmt.Errorf("write the latest changes: %w", err))
-	}
-	var previous error
-	b.changes.update(func() {
-		previous = b.changes.failure
-		b.changes.failure = err
-	})
-	if err != nil && previous == nil && ctx.Err() == nil {
-		b.Cluster.Log.WarnContext(ctx, "cannot write the latest changes to the backup; retrying", "err", err)
-	}
 }

@@ -49,8 +49,10 @@ type comparison struct {
 	// byRestoredCopy means that the verdict concerns a cluster that was restored from this one's backup.
 	byRestoredCopy bool
 
-	target  *backup.Target // nil for the journal file
-	newest  backup.Header  // zero if it is unreadable
+	target  *backup.Target    // nil for the journal file
+	newest  backup.Header     // zero if it is unreadable
+	latest  backup.Header     // newest, or a later change set if a rollback has yet to be ruled out
+	saved   *links.SavedState // set if the ledger lacks that state
 	journal *backup.Journal
 	tail    journal.Tail
 
@@ -134,9 +136,16 @@ func (b *Backups) compareTarget(ctx context.Context, c comparison) (err error) {
 	if c.journalErr == nil {
 		c.tail, c.journalErr = journal.ReadTail(c.journal)
 	}
+	c.latest = c.newest
 	if b.Cluster.RollbackGate().IsVerified() && c.verdict != rolledBack {
 		c.tail = c.tail.WithoutDamage()
+	} else if c.newest.State > 0 && c.verdict != original {
+		c.latest, err = c.target.LatestAfter(c.newest)
+		if err != nil {
+			return err
+		}
 	}
+	c.saved = b.findSaved(c)
 
 	if c.verdict == original {
 		marker, err := b.loadRestored()
@@ -171,7 +180,7 @@ func (b *Backups) reclaimFromRestoredCopy(ctx context.Context, c comparison) err
 
 // readFile returns the comparison for the journal file.
 func (b *Backups) readFile(base comparison) comparison {
-	c := comparison{gate: base.gate}
+	c := comparison{gate: base.gate, saved: base.saved}
 	if base.verdict == rolledBack { // the other verdict concerns one target
 		c.verdict = rolledBack
 	}
@@ -224,8 +233,9 @@ func (b *Backups) isBehind(c comparison) (behind bool, err error) {
 	err = b.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		lines, linesErr := c.tail.IsAbandoned(tx)
 		generation, err := hasAbandoned(tx, c.newest)
-		behind = lines || generation
-		return errors.Join(linesErr, err)
+		changes, changesErr := hasAbandonedChanges(tx, c.latest)
+		behind = lines || generation || changes
+		return errors.Join(linesErr, err, changesErr)
 	})
 	if behind && c.tail.Index() > b.Cluster.Ledger.Status().Last { // a crash alone does not shorten the log
 		c.report(cluster.ComparisonBehind)
@@ -249,7 +259,7 @@ func hasAbandoned(tx *replication.Tx, generations ...backup.Header) (bool, error
 			return false, err
 		}
 		recorded := slices.ContainsFunc(r.States, func(s State) bool { return s.State >= h.State })
-		if len(r.States) > 0 && !recorded && h.Restored.Equal(restored) {
+		if len(r.States) > 0 && !recorded && !h.Rescued && h.Restored.Equal(restored) {
 			return true, nil
 		}
 	}
@@ -273,7 +283,14 @@ func (b *Backups) recordRollback(ctx context.Context, c comparison) (err error) 
 	if err != nil {
 		return fmt.Errorf("copy the revocation journal after a rollback: %w", err)
 	}
-	marker := fork.Marker(cl.Now(), b.starts, c.newest)
+	if c.latest.Changes == nil {
+		c.latest = c.newest
+	}
+	marker := fork.Marker(cl.Now(), b.starts, c.latest)
+	marker.Rollback.Saved = c.saved
+	if c.saved != nil && c.target != nil && c.latest.Restored.Equal(marker.BackupRestored) { // a start adds entries of its own
+		marker.BackupIndex = min(marker.BackupIndex, c.latest.Index-1)
+	}
 	marker.Rollback.Node = cl.Name
 	marker.Rollback.Journal = b.abandonedJournalPath()
 	source := "the journal file"
@@ -322,6 +339,7 @@ func reclaimed(marker links.RestoredRecord, fork journal.Fork) links.RestoredRec
 	marker.Opened = marker.At
 	marker.Rollback = new(*marker.Rollback)
 	marker.Rollback.Reclaimed = true
+	marker.Rollback.Saved = nil
 	marker.Rollback.Discards = fork.FirstMark()
 	return marker
 }

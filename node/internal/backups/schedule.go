@@ -2,8 +2,10 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -47,7 +49,7 @@ type Schedule struct {
 	runs    runTracker
 	failure atomic.Pointer[error] // result of the last attempt
 	retryAt atomic.Int64          // Unix time before which a failed backup is not retried
-	history int64                 // remedies.historyStart, as runIfDue last saw it
+	seen    remedies              // by runIfDue
 
 	journalResult atomic.Pointer[error] // of the last write to the target's journal; nil while none is written
 }
@@ -55,6 +57,7 @@ type Schedule struct {
 const (
 	lastScheduledFile = "backed-up" // in the data directory: start time and folder of the last scheduled backup
 	retryAfter        = time.Hour
+	retryAbsentAfter  = time.Minute // an attempt to reach an absent target costs little
 )
 
 // Start starts the background work on backups. Any access to a target can block, because it may be a network share.
@@ -95,8 +98,8 @@ func (s *Schedule) runIfDue(ctx context.Context) error {
 		s.failure.Store(nil)
 		return nil
 	}
-	if history := s.Backups.remedies().historyStart; history != s.history { // the target may have been taken back
-		s.history = history
+	if current := s.Backups.remedies(); current != s.seen {
+		s.seen = current
 		s.TryNow()
 	}
 	if !s.isDue(plan, now) {
@@ -104,7 +107,10 @@ func (s *Schedule) runIfDue(ctx context.Context) error {
 	}
 
 	err := s.backUp(ctx, plan, now)
-	if err != nil {
+	switch {
+	case errors.Is(err, os.ErrNotExist) || errors.Is(err, backup.ErrVanished) || errors.Is(err, objectstore.ErrUnavailable):
+		s.retryAt.Store(now.Add(s.Backups.Cluster.Interval(retryAbsentAfter, 2*time.Second)).Unix())
+	case err != nil:
 		s.retryAt.Store(now.Add(retryAfter).Unix())
 	}
 	s.failure.Store(&err)

@@ -114,12 +114,12 @@ func (s *Schedule) RunJournal(ctx context.Context) error {
 	return nil
 }
 
-// remedies changes when an operator has done something that can make a target writable again.
-type remedies struct{ manualBackups, historyStart int64 }
+// remedies changes with each event after which a target may be writable again.
+type remedies struct{ recoveries, historyStart int64 }
 
 func (b *Backups) remedies() remedies {
 	marker, _ := b.loadRestored() // the next attempt fails on the same error
-	return remedies{b.watch.manualBackups.Load(), marker.At.Unix()}
+	return remedies{b.watch.recoveries.Load(), marker.At.Unix()}
 }
 
 // sleepUnlessRemedied is like lifecycle.Sleep. A restore would undo the revocations that are made in the meantime.

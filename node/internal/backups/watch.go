@@ -37,7 +37,7 @@ type conditionWatch struct {
 
 	journals       sync.Map     // by location, the *backup.Journal that is being written continuously
 	journalRepairs atomic.Int64 // each one makes the continuous writer open its journal again
-	manualBackups  atomic.Int64 // each one ends its wait after a failure
+	recoveries     atomic.Int64 // counts the signs that a target works again, which end the waits after a failure
 }
 
 func (w *conditionWatch) queue() chan chan struct{} {
@@ -155,6 +155,9 @@ func (b *Backups) importCondition(ctx context.Context, location, folder string) 
 	})
 	if findErr == nil && newest.Folder == folder {
 		b.checkJournalEnd(location)
+		if b.Plan().isTarget(location) {
+			b.checkChanges(ctx, target)
+		}
 	}
 	found, err := target.Condition()
 	switch {

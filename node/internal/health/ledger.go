@@ -57,12 +57,6 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 	if err != nil {
 		return err
 	}
-	if state.Restored.Rollback != nil {
-		state.Rollback.Abandoned, err = c.Backups.FindAbandoned(tx)
-		if err != nil {
-			return err
-		}
-	}
 	if !state.Restored.At.IsZero() {
 		state.LacksSCIMToken, err = provisioning.LacksSCIMToken(tx)
 		if err != nil {

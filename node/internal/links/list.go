@@ -17,7 +17,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
-	"github.com/valise-mail/valise/node/internal/links/lostlinks"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -170,7 +169,7 @@ func (a Admin) Links(ctx context.Context, r apitypes.LinksRequest) (apitypes.Lin
 		if r.Before != "" {
 			grants = authz.OlderGrants(tx, account, last.ID, last.Created)
 		} else {
-			resp.Lost, err = lostlinks.Messages(tx, account)
+			resp.Lost, err = lostMessages(tx, account, now)
 			if err != nil {
 				return err
 			}

@@ -2,8 +2,11 @@ package links
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/links/lostlinks"
 	"github.com/valise-mail/valise/node/internal/mail/mailbox/notices"
 	"github.com/valise-mail/valise/replication"
@@ -34,14 +37,31 @@ func (l *Links) RecordDeclaredRollback(ctx context.Context, started time.Time) e
 
 // DueLostLinkNotices lists the notices about lost links that are due. It lists none while a replay may still add to them.
 func (l *Links) DueLostLinkNotices(ctx context.Context, now time.Time) ([]notices.Notice, error) {
-	if l.AreClosed() {
-		return nil, nil
+	var restored RestoredRecord
+	err := l.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		restored, err = LoadRestored(tx)
+		return err
+	})
+	if err != nil || restored.AwaitsJournal() {
+		return nil, err
 	}
 	notifier := lostlinks.Notifier{
 		Ledger:    l.Cluster.Ledger,
 		Mailboxes: l.Mailboxes,
 		Language:  l.Config.Language,
 		App:       l.App,
+
+		RecoverableBefore: restored.RecoverableBefore(now),
 	}
 	return notifier.Due(ctx, now)
+}
+
+// lostMessages omits the messages whose links an operator may be about to bring back.
+func lostMessages(tx *replication.Tx, account authz.AccountID, now time.Time) ([]apitypes.LostSending, error) {
+	restored, err := LoadRestored(tx)
+	if err != nil {
+		return nil, err
+	}
+	messages, err := lostlinks.Messages(tx, account)
+	return slices.DeleteFunc(messages, func(m apitypes.LostSending) bool { return m.Created.Before(restored.RecoverableBefore(now)) }), err
 }

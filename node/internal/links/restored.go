@@ -50,7 +50,31 @@ type Rollback struct {
 	// Reclaimed means that the abandoned history is that of a copy of the cluster, so nothing was lost or replayed.
 	Reclaimed bool   `cbor:"13,keyasint,omitempty"`
 	Discards  string `cbor:"14,keyasint,omitempty"` // if Reclaimed, where the copy's lines begin in the journal
+
+	ReplayEnd uint64      `cbor:"15,keyasint,omitempty"` // the ledger index at which links were opened, if Replaying
+	Saved     *SavedState `cbor:"16,keyasint,omitempty"` // set only in a cluster with one node
 	replication.Unknown
+}
+
+// A SavedState is the last state of the abandoned history that a backup target has. Restoring it undoes the rollback.
+type SavedState struct {
+	Target     string    `cbor:"1,keyasint"`
+	Generation uint64    `cbor:"2,keyasint"` // that has the state, or that its change sets will become
+	At         time.Time `cbor:"3,keyasint"`
+	IsManual   bool      `cbor:"4,keyasint,omitempty"` // the target has no schedule
+	replication.Unknown
+}
+
+// RollbackDecisionPeriod is how long an operator is invited to undo a completed rollback.
+const RollbackDecisionPeriod = 24 * time.Hour
+
+// RecoverableBefore returns the time before which the missing links were created that an operator may be about to bring back,
+// or zero. Nobody is told that those are lost.
+func (r RestoredRecord) RecoverableBefore(now time.Time) time.Time {
+	if r.Rollback == nil || r.Rollback.Saved == nil || !r.AwaitsJournal() && now.Sub(r.Opened).Abs() > RollbackDecisionPeriod {
+		return time.Time{}
+	}
+	return r.Rollback.Saved.At.Add(time.Second) // it is truncated
 }
 
 // LoadRestored returns the record, which is zero if the cluster was never restored or rolled back.

@@ -33,6 +33,9 @@ were already sent work again. Other nodes can then join as usual. All users must
 log in again, existing join tickets are invalid, and the node gets a default
 valise.toml.
 
+A scheduled backup also has the changes since its newest generation. They are
+restored unless you use --at or --revocations-only.
+
 DO NOT START THE NODES OF THE OLD CLUSTER AGAIN. They have a different ledger.
 
 For a drill while the real cluster keeps running, add --trial. A trial serves its
@@ -262,6 +265,7 @@ func (c *call) printRestored(cfg node.Config, r node.Restored) {
 		output.Plural(r.Contents, "stored file"), output.Plural(r.Blocks, "block"), units.FormatBinary(r.Bytes))
 	if r.SkippedChanges != nil {
 		fmt.Fprintf(c.Stdout, "Warning: the backup has later changes, which could not be restored: %v\n", r.SkippedChanges)
+		fmt.Fprintln(c.Stdout, "The next backup to this target removes them. If you have newer keys or another copy, restore again first.")
 	}
 	for i, bad := range r.Damaged {
 		if i == 0 || bad.Error() != r.Damaged[i-1].Error() {

@@ -16,7 +16,6 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -165,30 +164,6 @@ func TestAbsentTargetCatchesUp(t *testing.T) {
 	nodetest.WantEqual(t, "the file is restored", f.owner.On(f.RestoreWith(node.RestoreOptions{Lost: true})).CanOpen(file.ID), true)
 }
 
-func TestRollbackKeepsTheLaterLinksInAGeneration(t *testing.T) {
-	t.Parallel()
-	f := newContinuousFixture(t)
-	snapshot := f.Snapshot()
-	link := f.link("later")
-	f.awaitJournal()
-	awaitChanges(t, f.Node)
-	f.Advance(2 * time.Second)
-	f.rollBack(snapshot)
-	nodetest.Eventually(t, "a backup of the new history", func() bool {
-		newest, err := backup.Folder(f.BackupFS, "/backup").Find(backup.Selector{})
-		return err == nil && !newest.Restored.IsZero()
-	})
-	awaitChanges(t, f.Node)
-	f.wantServed(false, link)
-
-	nodetest.Eventually(t, "the remedy", func() bool {
-		findings := must.Value[api.Checked](t)(f.Node.Admin().Check(t.Context())).Findings
-		return slices.ContainsFunc(findings, func(f api.Finding) bool { return strings.Contains(f.Mend, "backup restore --from /backup --at 2 ") })
-	})
-	f.Generation = 2
-	nodetest.WantEqual(t, "the link", contentAt(t, f.RestoreWith(node.RestoreOptions{JournalFromBackup: true}), link), "later")
-}
-
 func TestLostNodeKeepsItsLinks(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
@@ -289,4 +264,29 @@ func TestOtherNodeWaitsUntilItsFileIsBackedUp(t *testing.T) {
 	c := nodetest.Config(t)
 	must.Value[node.Restored](t)(node.Restore(t.Context(), c, node.RestoreOptions{FS: target, From: "/backup", Keys: keys, Lost: true}))
 	nodetest.WantEqual(t, "the link", contentAt(t, nodetest.Start(t, c), link), "text")
+}
+
+func TestScheduledBackupIsRepeatedOnceTheTargetIsBack(t *testing.T) {
+	t.Parallel()
+	f := newContinuousFixture(t)
+	must.OK(t, f.BackupFS.Rename("/backup", "/unmounted"))
+	f.Advance(25 * time.Hour)
+	nodetest.Eventually(t, "a failed backup", func() bool { return f.Node.Schedule.Failure() != nil })
+	must.OK(t, f.BackupFS.Rename("/unmounted", "/backup"))
+	nodetest.Eventually(t, "the alarm to end", func() bool { return f.Node.Schedule.Failure() == nil })
+}
+
+func TestGenerationDoesNotUploadPendingContent(t *testing.T) {
+	t.Parallel()
+	f := newContinuousFixture(t)
+	const size = 200_000
+	for i := range 3 {
+		content := make([]byte, size)
+		_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(content)
+		f.ann().Save("", fmt.Sprint(i), string(content))
+		done := must.Value[api.BackupDone](t)(f.Node.Backup(t.Context(), node.BackupOptions{FS: f.BackupFS, Dir: "/backup"}))
+		if done.NewBytes >= size {
+			t.Errorf("generation %d uploaded %d bytes", done.State, done.NewBytes)
+		}
+	}
 }

@@ -127,6 +127,7 @@ func TestRollbackReportsLostLinks(t *testing.T) {
 				must.Value[api.ReplayResult](t)(f.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil))
 			}
 
+			f.Advance(25 * time.Hour) // the operator has not undone the rollback
 			wantLinkPage(t, f.Node, lostPage, lost)
 			wantLinkPage(t, f.Node, expiredPage, deleted)
 			if hasJournal {

@@ -342,7 +342,7 @@ func (m *model) observeLink(n *nodetest.Node, s *modelState, reader string, r ga
 		r.Version = version
 		opened, err := n.Library.Open(m.T.Context(), r)
 		if errors.Is(err, authz.ErrAccessDenied) || errors.Is(err, gateway.ErrVerificationRequired) ||
-			errors.Is(err, authz.ErrExpired) {
+			errors.Is(err, authz.ErrExpired) || errors.Is(err, gateway.ErrRestoring) && !n.Links.AreClosed() {
 			continue
 		}
 		if err != nil {

@@ -43,7 +43,8 @@ type changes struct {
 	reading         history // of the line that is being read
 	isMarked        bool    // its header has a mark
 	since           newHistory
-	onlyRevocations bool // the replay grants nothing, although the cluster awaits its journal
+	branch          *sideBranch // set once the lines are those of one
+	onlyRevocations bool        // the replay grants nothing, although the cluster awaits its journal
 	// undeleted has the entries with deleted content that the replay keeps. The value is false if only older versions
 	// were deleted.
 	undeleted map[authz.FileID]bool
@@ -138,11 +139,11 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 	startOver := func() { *c = *newChanges(restored, since) }
 	err = readWithoutCopies(journal, cluster, restored.BackupRestored, startOver, func(e Entry) error {
 		if e.Version != 0 {
-			c.addHeader(tx, e)
+			err := c.addHeader(tx, e)
 			c.writer = e.Release
-			return nil
+			return err
 		}
-		if e.Substitute {
+		if e.Substitute || e.Inherited && c.skipsInherited() {
 			return nil
 		}
 		e.History = c.reading
@@ -167,20 +168,27 @@ func readChanges(tx *replication.Tx, journal io.Reader, cluster string) (*change
 }
 
 // addHeader follows the rollbacks in the journal.
-func (c *changes) addHeader(tx *replication.Tx, e Entry) {
+func (c *changes) addHeader(tx *replication.Tx, e Entry) (err error) {
 	c.isMarked = e.Mark != nil
 	if e.Mark == nil {
-		return
+		return nil
 	}
-	// A ledger from after a rollback has either replayed each earlier line, or deliberately not.
-	if c.reading.follow(e) && !e.Mark.Start.After(c.restored.BackupRestored) {
+	switch rolledBack := c.reading.follow(e); {
+	case rolledBack && e.Mark.Start.After(c.restored.BackupRestored):
+		err = c.enterHistory(tx, e.Mark.From)
+	case rolledBack: // a ledger from after a rollback has either replayed each earlier line, or deliberately not
 		*c = *newChanges(c.restored, c.since)
 		c.reading = e.Mark.history
 		c.isMarked = true
+	case !c.reading.beganWithRollback():
+		c.branch = nil
 	}
-	for _, subject := range e.Mark.Kept {
-		c.cancel(tx, subject)
+	if c.branch == nil || c.branch.takesOver {
+		for _, subject := range e.Mark.Kept {
+			c.cancel(tx, subject)
+		}
 	}
+	return err
 }
 
 // isFromEarlierLedger reports whether a line is from a history that had ended before that of the backup began.
@@ -255,13 +263,13 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 	case e.Survivors != nil:
 		c.survivors[e.Survivors.Content] = e.Survivors.Files
 	case e.Holds != nil:
-		c.holds = e.Holds
+		c.holds, err = c.holdsIn(tx, e.Holds)
 	case e.Inventory != nil:
-		c.inventories[e.Inventory.Kind] = e.Inventory.set()
+		c.inventories[e.Inventory.Kind] = c.namesIn(tx, *e.Inventory)
 	case e.Setting != nil:
 		c.settings[e.Setting.Name] = e.Setting.Value
 	}
-	return nil
+	return err
 }
 
 // noteEarlyLogin handles a line from before the backup. A session from an earlier release can be the only record of a
@@ -277,6 +285,9 @@ func (c *changes) noteEarlyLogin(tx *replication.Tx, e Entry) {
 func (c *changes) noteExisting(kind recordKind, name string) {
 	if names := c.inventories[kind.name]; names != nil {
 		names[digest(name)] = true
+	}
+	if c.branch != nil {
+		c.branch.known[[2]string{kind.name, digest(name)}] = true
 	}
 }
 

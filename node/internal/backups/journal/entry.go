@@ -34,6 +34,8 @@ type Entry struct {
 	Index uint64 `json:"index,omitempty"`
 	// Substitute means that the line is only for older releases. See olderreleases.go.
 	Substitute bool `json:"substitute,omitempty"`
+	// Inherited means that the line describes only the snapshot of a rollback, or its replay. See inherited.go.
+	Inherited bool `json:"inherited,omitempty"`
 
 	// Events.
 	RevokedGrant   string               `json:"revoked,omitempty"`

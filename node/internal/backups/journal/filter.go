@@ -42,9 +42,9 @@ func (f *lineFilter) load(r io.Reader, cluster string, restoredAt time.Time) (si
 		f.noteMark(e)
 		isHeader := e.Version != 0
 		precedesRestore := !e.At.After(restoredAt.Add(time.Second)) || f.lastMark.Number > 0 && f.history.Origin.Before(restoredAt)
-		staleState := e.isState() && precedesRestore
+		isStale := (e.isState() || e.Inherited) && precedesRestore
 		delete(f.large, e.Group) // a delta must not refer to a line that a stale one superseded
-		if !isHeader && !staleState {
+		if !isHeader && !isStale {
 			f.remember(e)
 		}
 		return nil
@@ -123,6 +123,7 @@ func contentFingerprint(e Entry) fingerprint {
 	} else {
 		e.Index = 0
 	}
+	e.Inherited = false
 	if e.DeletedVersion == nil { // the same content can be deleted from a file more than once
 		e.At = time.Time{}
 	}

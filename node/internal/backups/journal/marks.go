@@ -26,11 +26,12 @@ type history struct {
 	Origin time.Time `json:"origin,omitzero"` // the last restore from a backup
 	Start  time.Time `json:"start,omitzero"`  // the last restore or rollback
 	// Discards is the nonce of the first mark of a copy from which this history took the journal back.
-	Discards string `json:"discards,omitempty"`
+	Discards string      `json:"discards,omitempty"`
+	From     branchPoint `json:"from,omitzero"` // after a rollback
 }
 
 func historyOf(r links.RestoredRecord) history {
-	h := history{Origin: r.Origin(), Start: r.At}
+	h := history{Origin: r.Origin(), Start: r.At, From: branchPointOf(r)}
 	if r.Rollback != nil {
 		h.Discards = r.Rollback.Discards
 	}

@@ -174,6 +174,9 @@ func markOpened(ctx context.Context, ledger *replication.DB, how string, auditEv
 
 		restored.Opened = auditEvent.Time().Truncate(time.Second)
 		restored.How = how
+		if restored.Rollback != nil && restored.Rollback.Replaying {
+			restored.Rollback.ReplayEnd = tx.Index()
+		}
 		records.Put(tx, links.RestoredKey, restored)
 		drive.ResumeDeletion(tx)
 		adminlog.Record(tx, auditEvent.WithDetail("%s", how))

@@ -64,6 +64,9 @@ func (j *Journal) ReplayRollback(ctx context.Context, journal io.ReadSeeker) (ap
 	})
 }
 
+// openedWithoutDeletions is links.RestoredRecord.How after openKeepingDeleted.
+const openedWithoutDeletions = "journal replayed without deletions"
+
 // openKeepingDeleted replays the saved journal of a rollback without its deletions, and opens the links. If an
 // operator has replaced a lost copy with an empty file, it only opens them.
 func (j *Journal) openKeepingDeleted(ctx context.Context) (result apitypes.ReplayResult, err error) {
@@ -104,7 +107,7 @@ func (j *Journal) openKeepingDeleted(ctx context.Context) (result apitypes.Repla
 	if err != nil {
 		return result, err
 	}
-	return result, markOpened(ctx, c.Ledger, "journal replayed without deletions", event)
+	return result, markOpened(ctx, c.Ledger, openedWithoutDeletions, event)
 }
 
 // beginRollbackReplay keeps the changes of a replay from being mistaken for the work of users when it is repeated. That

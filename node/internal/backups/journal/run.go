@@ -132,6 +132,11 @@ func (j *Journal) followFile(ctx context.Context) error {
 		}
 		return lifecycle.WatchCall(ctx, workName, func() error { return file.append(entries) })
 	}
+	if file.lines.lacksStartOf(ours) {
+		if err := j.writeFirstLines(ctx, write); err != nil {
+			return err
+		}
+	}
 	check := func() error { return errors.Join(file.checkNotReplaced(), j.Cluster.Ledger.View(ours.checkCurrent)) }
 	return j.follow(ctx, write, check, fileCheckInterval)
 }

@@ -104,20 +104,10 @@ func (j *Journal) UpdateTarget(ctx context.Context, tx *replication.Tx, stored *
 	if err != nil {
 		return err
 	}
-	var batch []Entry
-	err = j.eachLine(ctx, tx, func(e Entry) (err error) {
-		if len(batch) == maxBatch {
-			_, err = t.append(ctx, batch, false)
-			batch = nil
-		}
-		batch = append(batch, e)
+	return j.eachBatch(ctx, tx, t.preamble != nil, func(batch []Entry, isLast bool) error {
+		_, err := t.append(ctx, batch, isLast)
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	_, err = t.append(ctx, batch, true)
-	return err
 }
 
 // FollowTarget is like UpdateTarget, and then appends each change until ctx ends or an error occurs. It calls onWrite
@@ -144,6 +134,11 @@ func (j *Journal) FollowTarget(ctx context.Context, stored *backup.Journal, chec
 			lifecycle.Sleep(ctx, targetWriteInterval)
 		}
 		return nil
+	}
+	if t.preamble != nil {
+		if err := j.writeFirstLines(ctx, write); err != nil {
+			return err
+		}
 	}
 	return j.follow(ctx, write, stored.Check, checkEvery)
 }

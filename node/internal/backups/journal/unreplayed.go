@@ -32,7 +32,7 @@ func (j *Journal) CheckReplayed(ctx context.Context, stored *backup.Journal) err
 				}
 			}
 			deletes, err := wouldDelete(tx, e)
-			if deletes {
+			if deletes && !e.Inherited {
 				pending[e.Subject()] = true
 			}
 			return err

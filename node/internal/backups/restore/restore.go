@@ -107,7 +107,7 @@ func (s *Source) Restore(ctx context.Context, to Destination) (Result, error) {
 	if err := r.checkJournal(); err != nil {
 		return Result{}, err
 	}
-	if s.opts.At == (backup.Selector{}) && !s.opts.RevocationsOnly { // otherwise the changes are those to be undone
+	if s.withChanges {
 		r.result.SkippedChanges, err = s.backup.IncludeChanges(s.keys, to.FS, to.Join(backups.ScratchDir))
 		if err != nil {
 			return Result{}, err

@@ -3,6 +3,7 @@ package restore
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -17,6 +18,8 @@ type Source struct {
 	target *backup.Target
 	backup *backup.Backup
 	keys   backup.Keys
+
+	withChanges bool // the change sets after the generation are restored too
 }
 
 // Open opens the generation that o selects, and checks that the keys belong to it.
@@ -36,7 +39,12 @@ func Open(ctx context.Context, o Options) (*Source, error) {
 }
 
 func (s *Source) openGeneration() (err error) {
+	s.withChanges = s.opts.At == backup.Selector{} && !s.opts.RevocationsOnly // otherwise they are the ones to be undone
 	s.backup, err = s.target.Open(s.opts.At)
+	if errors.Is(err, backup.ErrNoGeneration) && !s.opts.RevocationsOnly && s.selectsChanges() {
+		s.withChanges = true
+		s.backup, err = s.target.Open(backup.Selector{})
+	}
 	if err != nil {
 		return err
 	}
@@ -45,6 +53,17 @@ func (s *Source) openGeneration() (err error) {
 		return err
 	}
 	return s.backup.Check(s.keys)
+}
+
+// selectsChanges reports whether the selected generation is the one that the latest change sets will become. The remedy for a
+// rollback names it, and must also work if the node is stopped before its next backup.
+func (s *Source) selectsChanges() bool {
+	newest, err := s.target.Find(backup.Selector{})
+	if err != nil || s.opts.At.Number != newest.State+1 {
+		return false
+	}
+	latest, err := s.target.LatestAfter(newest)
+	return err == nil && latest.Changes != nil
 }
 
 // Close releases the backup's directory or bucket.

@@ -7,11 +7,8 @@ import (
 
 	"github.com/valise-mail/valise/internal/format/shelltext"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/backups"
+	"github.com/valise-mail/valise/node/internal/links"
 )
-
-// rollbackWarningFor is how long a completed rollback is reported.
-const rollbackWarningFor = 24 * time.Hour
 
 // Rollback describes the remaining work to rule out a rollback of the whole cluster, or to recover from one.
 type Rollback struct {
@@ -19,7 +16,6 @@ type Rollback struct {
 	Serving      bool     // this node serves links and logins
 	RetiredKeys  bool     // keys that were rotated after the snapshot are in use
 	RemovedNodes []string // members that were removed after the snapshot
-	Abandoned    backups.Abandoned
 }
 
 func (s State) rollback() []apitypes.Finding {
@@ -53,13 +49,14 @@ func (s State) rollbackReplay() []apitypes.Finding {
 	subj := subject{check: "rollback", clusterWide: true}
 	r := s.Restored.Rollback
 	switch {
-	case r == nil || r.Reclaimed || !s.Restored.AwaitsJournal() && s.Now.Sub(s.Restored.Opened).Abs() > rollbackWarningFor:
+	case r == nil || r.Reclaimed || !s.Restored.AwaitsJournal() && s.Now.Sub(s.Restored.Opened).Abs() > links.RollbackDecisionPeriod:
 		return nil
 	case !s.Restored.AwaitsJournal():
 		return []apitypes.Finding{subj.finding(apitypes.Warning,
 			"the cluster was rolled back to a snapshot; the revocations until "+r.Until.UTC().Format(time.RFC3339)+" apply again",
 			"files stored since the snapshot may be missing, and browser sessions, invitations and the SCIM token were revoked",
-			s.rollbackRemedy())}
+			s.rollbackRemedy(`"valise backup list" shows the earlier generations, which are kept for 30 days: `+
+				`recover files with "valise restore-file --at GENERATION"`))}
 	}
 
 	problem := "its revocation journal has not been replayed yet"
@@ -72,23 +69,27 @@ func (s State) rollbackReplay() []apitypes.Finding {
 		problem = fmt.Sprintf("permanently deleted files, versions or accounts are back (%d)", r.Deletions)
 		fix += ` to delete them again, or "valise links open --revocations-lost" to return them to their owners, ` +
 			`without their links`
+		fix = s.rollbackRemedy(fix)
 	}
 	return []apitypes.Finding{subj.finding(apitypes.Failure, "the cluster was rolled back to a snapshot, and "+problem,
 		"all links are closed", fix)}
 }
 
-// rollbackRemedy returns the way to get back what was stored after the snapshot.
-func (s State) rollbackRemedy() string {
-	abandoned := s.Rollback.Abandoned
-	switch {
-	case len(s.Members) > 1 || abandoned.Target == "":
-		return `"valise backup list" shows the earlier generations, which are kept for 30 days: ` +
-			`recover files with "valise restore-file --at GENERATION"`
-	case abandoned.Generation == 0:
-		return `the backup has the later links. Once the next backup has finished, this check prints the "valise backup restore" command for them`
+// rollbackRemedy puts the restore that undoes a rollback first, if there is one. otherwise is the advice for keeping it.
+func (s State) rollbackRemedy(otherwise string) string {
+	saved := s.Restored.Rollback.Saved
+	if saved == nil {
+		return otherwise
 	}
-	return fmt.Sprintf(`to get the later links back, stop this node, run "valise backup restore --from %s --at %d --keys KEYS_FILE `+
-		`--revocations-from-backup --org %s --site %s --dir NEW_DIRECTORY", and follow the steps that it prints. `+
-		"This gives up what has been stored since the rollback, so do it soon",
-		shelltext.Argument(abandoned.Target), abandoned.Generation, shelltext.Argument(s.Organisation), shelltext.Argument(s.Site))
+	target := shelltext.Argument(saved.Target)
+	var first string
+	if saved.IsManual { // its journal lacks the revocations since the rollback
+		first = fmt.Sprintf(`run "valise backup %s", `, target)
+	}
+	return fmt.Sprintf(`to get back the links and files until %s, %sstop this node, run "valise backup restore --from %s --at %d `+
+		`--keys KEYS_FILE --revocations-from-backup --org %s --site %s --dir NEW_DIRECTORY", and follow the steps that it prints. `+
+		"Do it soon, because it gives up the work since the rollback. If you keep the snapshot instead, "+
+		"senders are told about their lost links after a day; %s",
+		saved.At.UTC().Format(time.RFC3339), first, target, saved.Generation,
+		shelltext.Argument(s.Organisation), shelltext.Argument(s.Site), otherwise)
 }

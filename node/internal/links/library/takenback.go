@@ -109,17 +109,25 @@ func (l *Library) explainDenial(r linktypes.Request, denial error) error {
 		return l.markInTrash(r, "", markInactive(denial))
 	}
 	c := l.Core.Cluster
-	lost := false
+	var lost, isRecoverable bool
 	err := c.Ledger.View(func(tx *replication.Tx) error {
 		claims, err := authz.VerifySignature(r.Token, c.SigningKeys)
 		if err != nil {
 			return err
 		}
+		restored, err := links.LoadRestored(tx)
+		if err != nil {
+			return err
+		}
+		isRecoverable = linkstate.CreatedAt(claims.Grant).Before(restored.RecoverableBefore(c.Now()))
 		lost, err = lostlinks.IsLost(tx, claims.Grant, c.Now())
 		return err
 	})
 	if err != nil || !lost {
 		return markInactive(denial)
+	}
+	if isRecoverable {
+		return linktypes.ErrRestoring
 	}
 	return fmt.Errorf("%w: %w", linktypes.ErrLinkLost, denial)
 }

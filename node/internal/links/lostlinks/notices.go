@@ -64,6 +64,8 @@ type Notifier struct {
 	Mailboxes *mailbox.Mailboxes
 	Language  i18n.Lang
 	App       func() *url.URL // the public URL of the web app
+
+	RecoverableBefore time.Time // a notice waits if it has a message from before this time
 }
 
 // Due lists the notices that are due. It also deletes the lists that have expired or whose account is gone.
@@ -81,7 +83,7 @@ func (f Notifier) Due(ctx context.Context, now time.Time) (due []notices.Notice,
 				return err
 			case !exists || timeline.Load(tx).Confirmed(now).After(n.Expires):
 				obsolete = append(obsolete, n)
-			case owner.Status == authz.Active && !n.Due.IsZero() && timeline.IsDue(n.Due, now, notices.MaxRetryDelay):
+			case owner.Status == authz.Active && !n.Due.IsZero() && timeline.IsDue(n.Due, now, notices.MaxRetryDelay) && !f.mustWait(tx, n):
 				send := func(ctx context.Context) error { return f.send(ctx, n) }
 				due = append(due, notices.Notice{Key: string(n.key(noticePrefix)), Send: send, Record: n.record})
 			}
@@ -92,6 +94,14 @@ func (f Notifier) Due(ctx context.Context, now time.Time) (due []notices.Notice,
 		err = errors.Join(err, paging.UpdateUntilDone(ctx, f.Ledger.Update, n.deleteBatch))
 	}
 	return due, err
+}
+
+func (f Notifier) mustWait(tx authz.Reader, n notice) bool {
+	if f.RecoverableBefore.IsZero() {
+		return false
+	}
+	messages, _ := messagesUnder(tx, n.key(nil), n.Since) // sending reports the error
+	return slices.ContainsFunc(messages, func(m apitypes.LostSending) bool { return m.Created.Before(f.RecoverableBefore) })
 }
 
 func (n notice) deleteBatch(tx *replication.Tx) (more bool, err error) {

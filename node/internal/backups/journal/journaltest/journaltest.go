@@ -79,6 +79,7 @@ func summarize(text []byte) (summary, error) {
 	_, err = journal.Read(bytes.NewReader(text), cluster, func(e journal.Entry) error {
 		e.At = time.Time{}
 		e.Index = 0
+		e.Inherited = false
 		s.last[e.Subject()] = e
 		switch {
 		case e.Location != nil:

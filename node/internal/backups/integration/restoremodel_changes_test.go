@@ -1,0 +1,166 @@
+package integration
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/valise-mail/valise/internal/base/atomicfile"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+// newScheduledModel returns a model with a continuous backup. While *fault is set, no change set can be created.
+func newScheduledModel(t *testing.T, seed uint64) (*model, rollbackFixture, *atomic.Pointer[func() error]) {
+	m := newModel(t, allRestoreOperations, seed)
+	fault := new(atomic.Pointer[func() error])
+	m.BackupFS = m.Node.Config.Seams.FS
+	m.Restart(func() {
+		m.Node.Config.Backup.Every = node.Duration(100 * 365 * 24 * time.Hour) // the model skips weeks
+		m.Node.Config.Seams.FS = errorfs.Wrap(m.BackupFS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if fail := fault.Load(); fail != nil && op.Kind == errorfs.OpCreate && strings.HasPrefix(op.Path, "/backup/changes/") {
+				return (*fail)()
+			}
+			return nil
+		}))
+	})
+	m.maintain(m.Node)
+	m.play(20+m.random.IntN(30), buildPhaseWeight)
+	f := rollbackFixture{RestoreFixture: m.RestoreFixture}
+	m.maintainAndNoteThinning()
+	f.schedule()
+	m.maintainAndNoteThinning()
+	return m, f, fault
+}
+
+// catchUp waits until the target has the present state, which then takes the role of the backup.
+func (m *model) catchUp() {
+	m.history = append(m.history, "=== THE TARGET IS UP TO DATE ===")
+	m.Advance(2 * time.Second)
+	m.maintainAndNoteThinning()
+	m.atBackup = m.observe(m.Node)
+	maps.Copy(m.servedEarlier, m.everRead)
+	m.everRead = maps.Clone(m.atBackup.readable)
+	awaitChanges(m.T, m.Node)
+}
+
+// TestRestoreModelWithChanges restores targets whose change sets end before the history does.
+func TestRestoreModelWithChanges(t *testing.T) {
+	t.Parallel()
+	first, last := modelSeeds(t, 1, 3)
+	for seed := first; seed <= last; seed++ {
+		scenario := []string{"slow", "full", "torn"}[seed%3]
+		t.Run(fmt.Sprint("seed", seed, "-", scenario), func(t *testing.T) {
+			t.Parallel()
+			m, f, fault := newScheduledModel(t, seed)
+			m.play(10+m.random.IntN(20), changePhaseWeight)
+			m.catchUp()
+			saved := len(f.changeSets())
+			resume := make(chan struct{})
+			fault.Store(new(func() error {
+				if scenario == "full" {
+					return syscall.ENOSPC
+				}
+				select {
+				case <-resume:
+				case <-t.Context().Done():
+				}
+				return nil
+			}))
+
+			m.play(20+m.random.IntN(20), changePhaseWeight)
+			m.Advance(2 * time.Second)
+			m.maintainAndNoteThinning()
+			end := m.observe(m.Node)
+			f.awaitJournal()
+			repair := func() {
+				fault.Store(nil)
+				close(resume)
+			}
+			if scenario == "torn" {
+				repair()
+				awaitChanges(t, m.Node)
+				truncate(t, m.BackupFS, "/backup/changes/"+f.changeSets()[saved])
+				repair = func() { must.Value[api.Checked](t)(m.Node.Admin().Check(t.Context())) }
+			}
+			m.checkLatest(scenario+" target", end)
+
+			repair()
+			m.catchUp()
+			f.awaitJournal()
+			m.checkLatest("target that has caught up", m.atBackup)
+		})
+	}
+}
+
+func (m *model) checkLatest(scenario string, end *modelState) {
+	restored := m.RestoreWith(node.RestoreOptions{JournalFromBackup: true})
+	m.check(scenario, restored, end)
+	restored.Close()
+}
+
+func truncate(t *testing.T, fs vfs.FS, name string) {
+	data := must.Value[[]byte](t)(atomicfile.Read(fs, name))
+	must.OK(t, atomicfile.Write(fs, name, data[:len(data)/2]))
+}
+
+// TestRestoreModelUndoesRollbacks follows the remedy of "valise check". The result must be the state before the rollback,
+// also when the restored node has continued the target and is restored in turn.
+func TestRestoreModelUndoesRollbacks(t *testing.T) {
+	t.Parallel()
+	first, last := modelSeeds(t, 1, 3)
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			t.Parallel()
+			m, f, _ := newScheduledModel(t, seed)
+			if seed%2 == 0 {
+				m.Node.Config.Backup.Journal = ""
+			}
+			snapshot := m.takeSnapshot()
+			m.play(20, buildPhaseWeight)
+			m.play(20+m.random.IntN(30), changePhaseWeight)
+			m.catchUp()
+			f.awaitJournal()
+
+			keys := f.keys()
+			m.history = append(m.history, "=== ROLLBACK ===")
+			m.RollBack(snapshot)
+			awaitRollback(t, m.Node)
+			if seed%3 == 1 {
+				confirmDeletions(t, m.Node)
+			} else if seed%3 == 2 && m.Node.Links.AreClosed() {
+				must.Value[api.ReplayResult](t)(m.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil))
+			}
+			if !m.Node.Links.AreClosed() {
+				f.awaitJournal()
+			}
+			f.followRemedy(keys)
+			m.checkUnchanged("remedy", m.Node)
+
+			m.AddGeneration()
+			restored := m.RestoreWith(node.RestoreOptions{JournalFromBackup: true})
+			m.checkUnchanged("restore after the remedy", restored)
+			restored.Close()
+		})
+	}
+}
+
+// checkUnchanged is stricter than check, which accepts that a replay locks links and withholds access.
+func (m *model) checkUnchanged(scenario string, n *nodetest.Node) {
+	got := m.observe(n)
+	for r := range m.atBackup.readable {
+		if !got.readable[r] {
+			m.T.Errorf("%s: %s no longer reads %q", scenario, r.reader, m.texts[r.root])
+		}
+	}
+	m.check(scenario, n, m.atBackup)
+}
