@@ -234,8 +234,8 @@ func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
 			continue
 		}
 		n := nodeComparison{name: m.Name, isWriter: slices.Contains(writers.All, m.Name), state: ComparisonPending}
-		_, hasDiverged := ledger.Diverged[m.ID] // it stops, so waiting for it would leave no node that serves links
-		n.isManual = hasDiverged || slices.Contains(writers.Manual, m.Name)
+		_, hasDiverged := ledger.Diverged[m.ID]
+		n.isManual = mustJoinAgain(ledger, m.ID) || slices.Contains(writers.Manual, m.Name)
 		if report, ok := c.Contacts.reportSince(m.ID, g.began); ok && c.Reaches(m.ID) && !hasDiverged {
 			n.state = cmp.Or(report.Comparison, ComparisonDone)
 			n.index = report.ComparisonIndex
@@ -247,6 +247,14 @@ func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
 		timeout = 3 * time.Second
 	}
 	g.update(nodes, ledger.Applied, timeout)
+}
+
+// mustJoinAgain reports whether a divergence or a recovery has excluded a member. Waiting for it would leave no node that
+// serves links.
+func mustJoinAgain(ledger replication.Status, id peer.ID) bool {
+	_, hasDiverged := ledger.Diverged[id]
+	isServer := slices.ContainsFunc(ledger.Servers, func(s replication.ServerStatus) bool { return s.ID == id })
+	return hasDiverged || ledger.Recovery > 0 && len(ledger.Servers) > 0 && !isServer
 }
 
 func (c *Contacts) reportSince(id peer.ID, since time.Time) (Report, bool) {

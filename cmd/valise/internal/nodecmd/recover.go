@@ -89,8 +89,8 @@ func printRecovered(w io.Writer, dir string, r node.Recovered) {
 			"  mkdir NEW && mv OLD/store NEW/\n  valise join --dir NEW --ticket ticket\n"+
 			"Give join the --name, --advertise and --listen-base of the old node. Before you start the\n"+
 			"new one, copy valise.toml and any certificate files from OLD to NEW.\n", dir)
-		fmt.Fprint(w, "\nIf one of them made the backups, links may be unavailable until you have removed it. If it did so after\n"+
-			"a rollback, finally run this on the new node, to repeat its revocations and resume the backups:\n"+
+		fmt.Fprint(w, "\nIf one of them made backups after a rollback,\n"+
+			"finally run this on the new node, to repeat its revocations and resume the backups:\n"+
 			"\"valise cluster rolled-back --dir NEW\". Users must then log in again.\n")
 	}
 }
