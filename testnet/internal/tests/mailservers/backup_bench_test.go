@@ -6,7 +6,9 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -40,7 +42,7 @@ func benchmarkWithBackup(b *testing.B, target string) {
 	config, err := os.ReadFile(filepath.Join(dir, node.ConfigName))
 	check(b, err)
 	before, section, _ := strings.Cut(string(config), "\n[backup]\n")
-	section = strings.Replace(section, "\ndir = \"\"", "\ndir = \""+target+"\"", 1)
+	section = strings.Replace(section, regexp.MustCompile(`(?m)^dir = .*`).FindString(section), "dir = "+strconv.Quote(target), 1)
 	check(b, os.WriteFile(filepath.Join(dir, node.ConfigName), []byte(before+"\n[backup]\n"+section), 0o600))
 	run(b, ctx, "", valise.binary, "reload", "--dir", dir)
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) {
