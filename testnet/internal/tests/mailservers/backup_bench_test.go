@@ -4,6 +4,7 @@ package mailservers
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/s3test"
 	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/testnet"
 )
 
 // BenchmarkMailWithBackup measures a single node with a scheduled backup: its peak load, and the time until the SMTP reply at
@@ -37,7 +39,6 @@ func benchmarkWithBackup(b *testing.B, target string) {
 	ctx := b.Context()
 	sink := startSink(b)
 	valise := startCluster(b, ctx, 1, "")
-	sender := valise.addUser(b, ctx, "sender@example.org", sink.addr)
 	dir := valise.dirs[0]
 	config, err := os.ReadFile(filepath.Join(dir, node.ConfigName))
 	check(b, err)
@@ -52,11 +53,15 @@ func benchmarkWithBackup(b *testing.B, target string) {
 		}
 	}
 
-	conns := startSource(b, valise.smtp, clients, sender).conns
+	var users []testnet.User // one would reach the daily sending limit
+	for client := range clients {
+		users = append(users, valise.addUser(b, ctx, fmt.Sprint("sender", client, "@example.org"), sink.addr))
+	}
 	sendEvery := func(interval time.Duration) []time.Duration {
 		latencies, start := make([][]time.Duration, clients), time.Now()
 		var senders sync.WaitGroup
-		for client, conn := range conns {
+		for client, sender := range users {
+			conn := startSource(b, valise.smtp, 1, sender).conns[0]
 			senders.Go(func() {
 				for i := client; time.Since(start) < period && !b.Failed(); i += clients {
 					message := append([]byte("X-Valise: link\r\n"), attachmentMessage(sender.Address, size)...)
@@ -70,6 +75,9 @@ func benchmarkWithBackup(b *testing.B, target string) {
 			})
 		}
 		senders.Wait()
+		if b.Failed() {
+			b.FailNow()
+		}
 		all := slices.Sorted(slices.Values(slices.Concat(latencies...)))
 		if delivered := sink.wait(b, ctx, len(all)); delivered > len(all)*size/2 {
 			b.Fatal("the attachments were not replaced")
