@@ -17,7 +17,7 @@ func Find(programs ...string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var found, complaint strings.Builder
-	cmd := command(ctx, &found, nil, `for p; do ! command -v $p >/dev/null || echo $p; done`, programs)
+	cmd := command(ctx, limitsTmpfs(), &found, nil, `for p; do ! command -v $p >/dev/null || echo $p; done`, programs)
 	cmd.Stderr = &complaint
 	err := runWithoutCapabilities(cmd)
 	if errors.Is(err, exec.ErrNotFound) {
@@ -26,16 +26,13 @@ func Find(programs ...string) ([]string, error) {
 	if err != nil {
 		reason, _, _ := strings.Cut(cmp.Or(complaint.String(), err.Error()), "\n")
 		restriction, _ := os.ReadFile("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") // only Ubuntu has it
-		return nil, fmt.Errorf("bubblewrap does not work (%s); %s", reason, remedy(reason, string(restriction) == "1\n"))
+		return nil, fmt.Errorf("bubblewrap does not work (%s); %s", reason, remedy(string(restriction) == "1\n"))
 	}
 	return strings.Fields(found.String()), nil
 }
 
-func remedy(reason string, isRestrictedByAppArmor bool) string {
-	switch {
-	case strings.Contains(reason, "--size"):
-		return "install version 0.7 or later"
-	case isRestrictedByAppArmor:
+func remedy(isRestrictedByAppArmor bool) string {
+	if isRestrictedByAppArmor {
 		return "AppArmor restricts user namespaces, so add a profile for bwrap, and allow namespaces in the systemd unit"
 	}
 	return "allow user namespaces in the kernel and the systemd unit"

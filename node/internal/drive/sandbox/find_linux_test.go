@@ -12,7 +12,7 @@ import (
 // A script stands in for the versions and systems that cannot be run here.
 func TestFindNamesTheCause(t *testing.T) {
 	for complaint, want := range map[string]string{
-		"": "not installed", "Unknown option --size": "0.7 or later", "setting up uid map: Permission denied": "user namespaces",
+		"": "not installed", "setting up uid map: Permission denied": "user namespaces",
 	} {
 		dir := t.TempDir()
 		t.Setenv("PATH", dir)

@@ -2,11 +2,13 @@
 package sandbox
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -19,18 +21,38 @@ var isolation = strings.Fields(`
 	--ro-bind-try /etc/fonts /etc/fonts --ro-bind-try /var/cache/fontconfig /var/cache/fontconfig
 	--ro-bind-try /etc/libreoffice /etc/libreoffice
 	--ro-bind-try /etc/alternatives /etc/alternatives --ro-bind-try /etc/ld.so.cache /etc/ld.so.cache
-	--proc /proc --dev /dev --remount-ro /dev --size 402653184 --tmpfs /tmp --remount-ro / --chdir /tmp`)
+	--proc /proc --dev /dev --remount-ro /dev --chdir /tmp`)
+
+const tmpSize = "402653184" // bytes
+
+// limitsTmpfs is false for bubblewrap before 0.7, which lacks --size.
+func limitsTmpfs() bool {
+	help, err := exec.Command("bwrap", "--help").Output()
+	return err != nil || bytes.Contains(help, []byte("--size"))
+}
+
+var limitsTmpfsOnce = sync.OnceValue(limitsTmpfs)
+
+// launcher returns the command line up to the program. Without hasSize, an outer namespace mounts the limited tmpfs.
+func launcher(hasSize bool) []string {
+	if hasSize {
+		return slices.Concat([]string{"bwrap"}, isolation, []string{"--size", tmpSize, "--tmpfs", "/tmp", "--remount-ro", "/"})
+	}
+	const mount = `mount -n -t tmpfs -o nosuid,nodev,mode=755,size=` + tmpSize + ` tmpfs /tmp && exec bwrap "$@"`
+	outer := []string{"unshare", "--map-root-user", "--mount", "/bin/sh", "-c", mount, "sh"}
+	return slices.Concat(outer, isolation, []string{"--bind", "/tmp", "/tmp", "--remount-ro", "/"})
+}
 
 // Run runs a fixed shell script in the sandbox, until it exits or ctx ends.
 func Run(ctx context.Context, out io.Writer, in io.Reader, script string, args ...string) error {
-	return runWithoutCapabilities(command(ctx, out, in, script, args))
+	return runWithoutCapabilities(command(ctx, limitsTmpfsOnce(), out, in, script, args))
 }
 
-func command(ctx context.Context, out io.Writer, in io.Reader, script string, args []string) *exec.Cmd {
+func command(ctx context.Context, hasSize bool, out io.Writer, in io.Reader, script string, args []string) *exec.Cmd {
 	// Allow no core dumps and 1 GiB of memory, and make the OOM killer pick the converter before the node.
 	const limits = "ulimit -c 0; ulimit -d 1048576; echo 1000 >/proc/self/oom_score_adj; "
-	cmd := exec.CommandContext(ctx, "bwrap",
-		slices.Concat(isolation, []string{"/bin/sh", "-c", limits + script, "sh"}, args)...)
+	line := slices.Concat(launcher(hasSize), []string{"/bin/sh", "-c", limits + script, "sh"}, args)
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.WaitDelay = time.Second // a leftover process must not block all further conversions by holding the pipes
 	cmd.Stdin = in
 	cmd.Stdout = out
