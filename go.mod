@@ -6,12 +6,13 @@ require (
 	filippo.io/age v1.4.0 // node keys and the organisation's secrets, sealed with a passphrase
 	github.com/PlakarKorp/go-cdc-chunkers v1.1.0 // content-defined chunks (gear table and its tests)
 	github.com/anishathalye/porcupine v1.3.1 // tests: linearizability of the ledger
-	github.com/cespare/xxhash/v2 v2.3.0 // words in the search index
+	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cockroachdb/pebble/v2 v2.1.7 // on-disk state, log and block index; tests inject faults through its vfs package
 	github.com/coreos/go-oidc/v3 v3.22.0 // verifying OpenID Connect ID tokens
 	github.com/d--j/go-milter v0.10.1 // the milter protocol (emersion/go-milter stops at version 2: no progress, no leading blanks)
 	github.com/elimity-com/scim v0.0.0-20260728105928-2641426a1539 // SCIM routing, schemas and validation
 	github.com/emersion/go-imap/v2 v2.0.0-beta.9 // IMAP errors, and an independent client and server for tests
+	github.com/emersion/go-message v0.18.2 // reading saved emails for the search index
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // AUTH PLAIN
 	github.com/emersion/go-smtp v0.26.0 // the submission port
 	github.com/fxamacker/cbor/v2 v2.10.0 // records, tokens, manifests
@@ -34,6 +35,7 @@ require (
 	github.com/pelletier/go-toml/v2 v2.4.3 // strict parsing of the configuration file
 	github.com/pires/go-proxyproto v0.15.0 // the PROXY protocol of load balancers
 	github.com/prometheus/client_golang v1.25.0 // /metrics
+	github.com/richardlehane/mscfb v1.0.10 // the container of Outlook messages and older Office files
 	github.com/rogpeppe/go-internal v1.16.0 // tests: command scripts
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: validating responses against the OpenAPI document
 	github.com/scim2/filter-parser/v2 v2.3.1 // the filters and paths in the API of elimity-com/scim
@@ -66,7 +68,6 @@ require (
 	github.com/cskr/pubsub v1.0.2 // indirect
 	github.com/danieljoos/wincred v1.2.3 // indirect
 	github.com/dustin/go-humanize v1.0.1 // indirect
-	github.com/emersion/go-message v0.18.2 // indirect
 	github.com/evanw/esbuild v0.28.2 // indirect
 	github.com/gammazero/chanqueue v1.1.2 // indirect
 	github.com/gammazero/deque v1.2.3 // indirect
@@ -100,6 +101,7 @@ require (
 	github.com/philhofer/fwd v1.2.0 // indirect
 	github.com/q-uint/parser v0.3.1 // indirect
 	github.com/q-uint/xsd-datetime v1.0.0 // indirect
+	github.com/richardlehane/msoleps v1.0.3 // indirect
 	github.com/rs/xid v1.6.0 // indirect
 	github.com/tinylib/msgp v1.6.4 // indirect
 	github.com/valyala/fastjson v1.6.4 // indirect

@@ -58,6 +58,7 @@ need nextcloud-desktop-cmd nextcloudcmd
 need owncloud-client-cmd owncloudcmd
 need bubblewrap bwrap
 need poppler-utils pdftoppm
+need tesseract-ocr tesseract
 need libtiff-tools tiff2pdf
 need heif-thumbnailer heif-thumbnailer
 need ffmpeg ffmpeg

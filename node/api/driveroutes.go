@@ -347,6 +347,8 @@ func (h driveHandler) search(w http.ResponseWriter, r *http.Request, c session.C
 
 		Outsiders: isSet(q, "outsiders"),
 		Content:   isSet(q, "content"),
+		Person:    q.Get("person"),
+		Unread:    isSet(q, "unread"),
 	})
 	return h.writeJSON(w, result, err)
 }

@@ -334,10 +334,12 @@ var operations = map[string]operation{
 	},
 	"GET /api/v1/search": {
 		summary: "Finds files and folders.",
-		query: "q: words in the name; kind: image, video, audio, document, table, presentation, archive, " +
+		query: "q: words in the name; kind: image, video, audio, document, pdf, table, presentation, archive, " +
 			"mail or folder; since: earliest modification time; until: latest modification time; " +
 			"with: address of a recipient or folder member; shared: only entries that others can open; " +
-			"content: also match the text of documents, subjects and correspondents, with quotes for phrases; " +
+			"content: also match the text of documents, subjects and correspondents, with quotes for exact words; " +
+			"person: name or address of a sender or recipient, which implies content; " +
+			"unread: only documents whose text is not fully searchable, with the reason, which implies content; " +
 			"limit: maximum number of entries, 100 by default" + outsidersParam,
 		response: SearchResult{},
 	},

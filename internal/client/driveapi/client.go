@@ -402,11 +402,12 @@ func (c *Client) History(ctx context.Context, from time.Time) iter.Seq2[apitypes
 // Search returns the entries that match the words and filters in r.
 func (c *Client) Search(ctx context.Context, r apitypes.SearchRequest) (result apitypes.SearchResult, err error) {
 	q := url.Values{
-		"q":     {r.Words},
-		"kind":  {r.Kind},
-		"with":  {r.With},
-		"since": {formatTime(r.Since)},
-		"until": {formatTime(r.Until)},
+		"q":      {r.Words},
+		"kind":   {r.Kind},
+		"with":   {r.With},
+		"person": {r.Person},
+		"since":  {formatTime(r.Since)},
+		"until":  {formatTime(r.Until)},
 	}
 	dropEmptyValues(q)
 	if r.Limit != 0 {
@@ -417,6 +418,9 @@ func (c *Client) Search(ctx context.Context, r apitypes.SearchRequest) (result a
 	}
 	if r.Shared {
 		q.Set("shared", "1")
+	}
+	if r.Unread {
+		q.Set("unread", "1")
 	}
 	if r.Content {
 		q.Set("content", "1")

@@ -14,8 +14,11 @@ import (
 
 // A Term is a word or a quoted phrase.
 type Term struct {
-	Text  string   // folded; it matches anywhere in a short text, such as a name
-	Words []string // folded; they match consecutive whole words of a document
+	Text    string   // folded; it matches anywhere in a short text, such as a name
+	Words   []string // folded
+	IsExact bool     // it was quoted
+
+	typed, spelledOut string
 }
 
 // A Query is a list of terms. An empty one matches everything.
@@ -33,7 +36,7 @@ func Parse(text string) (q Query) {
 			terms = strings.Fields(strings.ReplaceAll(part, "*", " "))
 		}
 		for _, typed := range terms {
-			term := Term{Text: Fold(typed)}
+			term := Term{Text: Fold(typed), IsExact: i%2 == 1, typed: typed, spelledOut: spellOut(typed)}
 			for word := range Words(typed) {
 				term.Words = append(term.Words, string(word.Folded))
 			}
@@ -45,6 +48,14 @@ func Parse(text string) (q Query) {
 	return q
 }
 
+// WithoutSymbols drops the terms without a word, such as "&", unless there are no others. An index has only words.
+func (q Query) WithoutSymbols() Query {
+	if words := slices.DeleteFunc(slices.Clone(q), func(t Term) bool { return len(t.Words) == 0 }); len(words) > 0 {
+		return words
+	}
+	return q
+}
+
 // Matches reports whether each term is in one of the fields.
 func (q Query) Matches(fields ...string) bool {
 	return len(q) == 0 || q.MatchesFolded(FoldAll(fields...))
@@ -52,32 +63,52 @@ func (q Query) Matches(fields ...string) bool {
 
 // MatchesFolded is like Matches, for a result of Fold or FoldAll.
 func (q Query) MatchesFolded(folded string) bool {
-	return !slices.ContainsFunc(q, func(t Term) bool { return !strings.Contains(folded, t.Text) })
+	return !slices.ContainsFunc(q, func(t Term) bool { return t.FitIn(folded) == NoFit })
 }
 
-// FoldAll folds and joins fields, so that no phrase spans two of them.
+// FoldAll folds and joins fields, so that no phrase spans two of them. A field with umlauts is added in both spellings.
 func FoldAll(fields ...string) string {
 	folded := make([]string, len(fields))
 	for i, field := range fields {
 		folded[i] = Fold(field)
+		if other := spellOut(field); other != "" {
+			folded = append(folded, other)
+		}
 	}
 	return strings.Join(folded, "\n")
 }
 
 // Fold removes the differences in case, accents, character width and spacing.
 func Fold(text string) string {
-	if strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }) {
+	if !isASCII(text) {
 		text = norm.NFC.String(strings.Map(plainRune, cases.Fold().String(norm.NFKD.String(text))))
 		text = strings.ReplaceAll(strings.ReplaceAll(text, "œ", "oe"), "æ", "ae")
 	}
 	return strings.Join(strings.Fields(strings.ToLower(text)), " ")
 }
 
+func isASCII(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
+}
+
+var umlauts = strings.NewReplacer("ä", "ae", "ö", "oe", "ü", "ue")
+
+// spellOut is like Fold, but writes ü as ue. It returns "" for a text without umlauts.
+func spellOut(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r >= 'Ä' && r <= '\u0308' && strings.ContainsRune("äöüÄÖÜ\u0308", r) }) {
+		return ""
+	}
+	return Fold(umlauts.Replace(strings.ToLower(norm.NFC.String(text))))
+}
+
+const tatweel = '\u0640' // stretches an Arabic word
+
 // Unicode does not decompose these.
-var plainForms = map[rune]rune{'ø': 'o', 'ł': 'l', 'đ': 'd', 'ı': 'i', '’': '\'', '‐': '-', '–': '-'}
+var plainForms = map[rune]rune{'ø': 'o', 'ł': 'l', 'đ': 'd', 'ı': 'i', '’': '\'', '‐': '-', '–': '-', 'ٱ': 'ا'}
 
 func plainRune(r rune) rune {
-	if (r >= '\u0300' && r <= '\u036f') || unicode.In(r, unicode.Cf, unicode.Variation_Selector) {
+	isVowelMark := r >= 0x591 && r <= 0x6ed && unicode.IsMark(r) // Hebrew or Arabic, including the hamza on a letter
+	if (r >= '\u0300' && r <= '\u036f') || isVowelMark || r == tatweel || unicode.In(r, unicode.Cf, unicode.Variation_Selector) {
 		return -1
 	}
 	if plain, ok := plainForms[r]; ok {

@@ -1,6 +1,7 @@
 package textmatch
 
 import (
+	"cmp"
 	"iter"
 	"unicode"
 	"unicode/utf8"
@@ -48,7 +49,7 @@ func classOf(r rune) runeClass {
 		switch {
 		case isCommonHan(r), r == 'ー', r == 'ｰ':
 			return standalone
-		case unicode.IsMark(r), r == 'ﾞ', r == 'ﾟ', isJamoEnding, unicode.Is(unicode.Cf, r) && r != zeroWidthSpace:
+		case unicode.IsMark(r), r == tatweel, r >= 0xfe70 && r <= 0xfe7f, r == 'ﾞ', r == 'ﾟ', isJamoEnding, unicode.Is(unicode.Cf, r) && r != zeroWidthSpace:
 			return modifier
 		case unicode.In(r, unspacedScripts...):
 			return standalone
@@ -84,7 +85,7 @@ func foldWord(buffer []byte, word string) []byte {
 		case r >= 'A' && r <= 'Z':
 			buffer[i] += 'a' - 'A'
 		case r >= utf8.RuneSelf && !isCommonHan(r):
-			return append(buffer[:0], Fold(word)...)
+			return append(buffer[:0], cmp.Or(Fold(word), word)...) // a few letters consist of marks
 		}
 	}
 	return buffer

@@ -206,7 +206,7 @@ type DriveLocation struct {
 type SearchRequest struct {
 	By     authtypes.Caller // the caller
 	Words  string           // words in the name
-	Kind   string           // image, video, audio, document, table, presentation, archive, mail or folder
+	Kind   string           // image, video, audio, document, pdf, table, presentation, archive, mail or folder
 	Since  time.Time        // modified at or after this time
 	Until  time.Time
 	With   string // address of a recipient, or of a member of the enclosing shared folder
@@ -215,6 +215,10 @@ type SearchRequest struct {
 
 	Outsiders bool // set DriveEntry.Outsiders
 	Content   bool // also match contents and messages, and set DriveEntry.Match
+
+	// These imply Content.
+	Person string // a name or address among the correspondents of the caller's messages
+	Unread bool   // only documents whose text is not fully searchable
 }
 
 // SearchResult lists the matching entries with their paths.

@@ -13,6 +13,7 @@ type SearchMatch struct {
 	Passage string        `json:"passage,omitempty"` // plain text from the file
 	Marks   []TextRange   `json:"marks,omitempty"`   // the matches in Passage, in order
 	Message *FoundMessage `json:"message,omitempty"` // one of the caller's own
+	State   string        `json:"state,omitempty"`   // as in Searchability; only in a list of unread documents
 }
 
 // A TextRange is a part of a text, counted in Unicode code points from 0. It excludes its end.
@@ -33,7 +34,7 @@ type FoundMessage struct {
 type SearchCoverage struct {
 	Contents   bool `json:"contents"`   // false if the node has no index, or the token may not read files
 	Pending    int  `json:"pending"`    // not indexed yet
-	Unreadable int  `json:"unreadable"` // without text or a converter, encrypted, damaged or too large
+	Unreadable int  `json:"unreadable"` // without text or a converter, unsupported, encrypted, damaged or too large
 }
 
 // Searchability says whether a search finds a file by its contents.

@@ -1179,7 +1179,7 @@ export type SearchCoverage = {
   contents: boolean
   /** not indexed yet */
   pending: number
-  /** without text or a converter, encrypted, damaged or too large */
+  /** without text or a converter, unsupported, encrypted, damaged or too large */
   unreadable: number
 }
 
@@ -1193,6 +1193,8 @@ export type SearchMatch = {
   message?: FoundMessage
   /** plain text from the file */
   passage?: string
+  /** as in Searchability; only in a list of unread documents */
+  state?: string
 }
 
 /** Searchability says whether a search finds a file by its contents. */

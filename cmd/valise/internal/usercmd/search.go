@@ -25,8 +25,8 @@ sender and subject. The flags restrict the results further. You must give at lea
 one word or flag.
 
 With --content, the words may also be in a document's text, or in the subject,
-sender or recipients of an email that it was attached to. Use quotation marks to
-search for a phrase.`,
+sender or recipients of an email that it was attached to. The first three letters
+of a word are enough. Use quotation marks for exact words or a phrase.`,
 	Examples: `
 valise search budget 2026
 
@@ -42,7 +42,7 @@ valise search --with partner@example.net quote`,
 		c.JSONFlag()
 		c.Flags.BoolVar(&c.opt.search.Content, "content", false, "also search the text of documents, subjects and correspondents")
 		c.Flags.StringVar(&c.opt.search.Kind, "kind", "",
-			"only this `KIND`: image, video, audio, document, spreadsheet (or table), presentation, archive, "+
+			"only this `KIND`: image, video, audio, document, pdf, spreadsheet (or table), presentation, archive, "+
 				"mail or folder")
 		c.Flags.StringVar(&c.opt.search.With, "with", "",
 			"only files that you sent to this email `ADDRESS`, or that are in a folder shared with it")

@@ -54,6 +54,7 @@ var fullNodeProtocols = map[string]map[string]dht.Class{
 		"mail-relay/1":       dht.Member,
 		"system-mail/1":      dht.Member,
 		"mailstats/1":        dht.Member,
+		"text/2":             dht.Member,
 		"text/1":             dht.Member,
 	},
 	"ledger": {

@@ -18,7 +18,7 @@ import (
 // searchContent is Search for a request with Content.
 func (f *Folders) searchContent(ctx context.Context, r apitypes.SearchRequest, q drivetree.Query) (apitypes.SearchResult, error) {
 	result, err := f.Searcher.Search(ctx, search.Request{
-		Words: r.Words, Filter: q, Limit: cmp.Or(r.Limit, defaultSearchLimit),
+		Words: r.Words, Filter: q, Person: r.Person, Unread: r.Unread, Limit: cmp.Or(r.Limit, defaultSearchLimit),
 		Contents: r.By.May(authz.Get, authz.Drive), Mail: mailReader(r.By),
 		Space: func(tx *replication.Tx) (search.Space, error) {
 			v := viewOf(tx, r.By)

@@ -15,23 +15,12 @@ import (
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
 )
-
-// extensionsByKind maps each file type that users can search for to its extensions.
-var extensionsByKind = map[string]string{
-	"image":        "jpg jpeg png gif heic heif webp avif bmp tif tiff svg raw cr2 nef dng psd xcf ai",
-	"video":        "mp4 m4v mov avi mkv webm mpg mpeg wmv",
-	"audio":        "mp3 m4a flac ogg oga opus wav aac wma",
-	"document":     "pdf doc docx odt rtf txt md tex pages epub htm html",
-	"table":        "xls xlsx ods csv tsv numbers",
-	"presentation": "ppt pptx odp key",
-	"archive":      "zip tar gz tgz bz2 xz zst 7z rar",
-	"mail":         "eml msg mbox",
-}
 
 const (
 	folderKind         = "folder"
@@ -42,20 +31,21 @@ const (
 func parseQuery(r apitypes.SearchRequest) (q drivetree.Query, err error) {
 	q = drivetree.Query{Words: drivetree.ParseWords(r.Words), Since: r.Since, Until: r.Until, Folders: r.Kind == folderKind}
 	if r.Kind != "" && !q.Folders {
+		extensionsByKind := extract.Kinds()
 		list, known := extensionsByKind[r.Kind]
 		if !known {
 			return q, errkind.Invalidf("kind %q: expected one of %s, %s",
 				r.Kind, folderKind, strings.Join(slices.Sorted(maps.Keys(extensionsByKind)), ", "))
 		}
 		q.Extensions = map[string]bool{}
-		for extension := range strings.FieldsSeq(list) {
+		for _, extension := range list {
 			q.Extensions[extension] = true
 		}
 	}
 
 	filtersBySharing := r.With != "" || r.Shared
 	filtersByTime := !r.Since.IsZero() || !r.Until.IsZero()
-	hasFilter := r.Kind != "" || filtersBySharing || filtersByTime
+	hasFilter := r.Kind != "" || filtersBySharing || filtersByTime || r.Person != "" || r.Unread
 	if len(q.Words) == 0 && !hasFilter {
 		err = errkind.Invalidf("a search needs at least one word or filter")
 	}
@@ -70,7 +60,7 @@ func (f *Folders) Search(ctx context.Context, r apitypes.SearchRequest) (result 
 	if err != nil {
 		return result, err
 	}
-	if r.Content {
+	if r.Content || r.Person != "" || r.Unread {
 		return f.searchContent(ctx, r, q)
 	}
 

@@ -46,6 +46,29 @@ func wantFound(t *testing.T, c *driveapi.Client, words string, want ...string) (
 	return found
 }
 
+// namesFound returns the names in the order of the result, each with its state if it has one.
+func namesFound(t *testing.T, c *driveapi.Client, r api.SearchRequest) string {
+	var names []string
+	for _, e := range must.Value[api.SearchResult](t)(c.Search(t.Context(), r)).Entries {
+		names = append(names, strings.TrimSpace(e.Name+" "+e.Match.State))
+	}
+	return strings.Join(names, ", ")
+}
+
+func TestBestMatchComesFirst(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	filler := strings.Repeat("other words ", 50)
+	ann.Save("", "Lease 2026.bin", "x")
+	ann.Save("", "contract.txt", strings.Repeat("Lease of the office. "+filler, 4))
+	ann.Save("", "menu.txt", filler+"The lease ends.")
+	ann.Save("", "cars.txt", filler+"They are leased.")
+	ann.Save("", "Press release.txt", filler)
+	wantFound(t, ann.Client, `"lease"`, "Lease 2026.bin", "contract.txt", "menu.txt")
+	nodetest.WantEqual(t, "the order", namesFound(t, ann.Client, api.SearchRequest{Words: "lease", Content: true}),
+		"Lease 2026.bin, contract.txt, menu.txt, cars.txt, Press release.txt")
+}
+
 func searchability(e nodetest.Employee, file string) (string, error) {
 	var result apitypes.Searchability
 	err := e.Call(e.T.Context(), driveapi.Request{Method: http.MethodGet, Path: "files/" + file + "/searchability"}, nil, &result)
@@ -118,9 +141,15 @@ func testSearchAccess(t *testing.T, n *nodetest.Node) {
 		nodetest.WantEqual(t, "unreadable files", wantFound(t, c, "budget", "team.txt").Coverage.Unreadable, 0)
 	}
 
+	nodetest.WantEqual(t, "by person", namesFound(t, ann.Client, api.SearchRequest{Person: "dupont"}), "Devis été.txt")
+	nodetest.WantEqual(t, "a subject is no person", namesFound(t, ann.Client, api.SearchRequest{Person: "merger"}), "")
+	nodetest.WantEqual(t, "unread", namesFound(t, ann.Client, api.SearchRequest{Unread: true}), "damaged.docx damaged")
+	nodetest.WantEqual(t, "a colleague's unread files", namesFound(t, bob.Client, api.SearchRequest{Unread: true}), "")
+
 	ann.ShareFile(found.Entries[0].ID, bob, "read")
 	for _, c := range []*driveapi.Client{bob.Client, nodetest.ScopedClient(t, n, ann.ID, authz.Reading, "")} {
 		wantFound(t, c, "merger")
+		nodetest.WantEqual(t, "by person", namesFound(t, c, api.SearchRequest{Person: "dupont"}), "")
 		nodetest.WantEqual(t, "message", wantFound(t, c, "devis budget", "Devis été.txt").Entries[0].Match.Message, nil)
 	}
 }

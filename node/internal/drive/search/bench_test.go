@@ -122,27 +122,28 @@ func BenchmarkContentSearch(b *testing.B) {
 	const count = 100_000
 	corpus := must.Value[searchtest.Corpus](b)(searchtest.Load())
 	document := func(n int) (string, string) { return fmt.Sprint(n, ".txt"), corpus.Document(n) }
-	measure := func(b *testing.B, search func(i int, words string)) {
+	measure := func(b *testing.B, unit string, search func(i int, words string)) {
 		var times []float64
 		for i, words := range append(sampleWords(corpus), `"of the"`) {
 			start := time.Now()
 			search(i, words)
 			times = append(times, time.Since(start).Seconds()*1000)
 		}
-		b.ReportMetric(times[200], "ms-common-phrase")
+		b.ReportMetric(times[200], unit+"-common-phrase")
 		slices.Sort(times)
-		b.ReportMetric(times[100], "ms-median")
-		b.ReportMetric(times[190], "ms-p95")
+		b.ReportMetric(times[100], unit+"-median")
+		b.ReportMetric(times[190], unit+"-p95")
 	}
 	for _, accounts := range []int{1, 1000} {
 		b.Run(fmt.Sprint("accounts=", accounts), func(b *testing.B) {
 			search := storeAndIndex(b, accounts, count, document)
-			measure(b, func(i int, words string) { search(i%accounts, words, 20) })
+			measure(b, "ms", func(i int, words string) { search(i%accounts, words, 20) })
+			measure(b, "ms-3-letters", func(i int, words string) { search(i%accounts, fmt.Sprintf("%.3s", words), 20) })
 		})
 	}
 	b.Run("recoll", func(b *testing.B) {
 		search := recoll(b, count, document)
-		measure(b, func(_ int, words string) { search("-A", "-n", "20", words) })
+		measure(b, "ms", func(_ int, words string) { search("-A", "-n", "20", words) })
 	})
 }
 

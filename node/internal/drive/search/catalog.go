@@ -22,6 +22,7 @@ type item struct {
 	format     extract.Format
 	isFolder   bool
 	isEdited   bool
+	isDocument bool
 }
 
 func itemOf(e drivetree.Entry) item {
@@ -30,8 +31,8 @@ func itemOf(e drivetree.Entry) item {
 		e.Changed = time.Unix(0, e.Modified)
 	}
 	return item{
-		id: e.ID, parent: e.Parent, name: textmatch.Fold(e.Name), document: key.ID(), changed: e.Changed.Unix(),
-		format: key.Format, isFolder: e.Folder, isEdited: e.Version > 1,
+		id: e.ID, parent: e.Parent, name: textmatch.FoldAll(e.Name), document: key.ID(), changed: e.Changed.Unix(),
+		format: key.Format, isFolder: e.Folder, isEdited: e.Version > 1, isDocument: !e.Folder && extract.IsDocument(e.Name),
 	}
 }
 

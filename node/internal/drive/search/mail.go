@@ -19,13 +19,15 @@ type message struct {
 	grant     authz.GrantID
 	sending   authz.SendingID
 	text      string // folded
+	people    string // the end of text
 	date      int64  // Unix time
 	isSlimmed bool
 }
 
 func messageOf(g *authz.Grant, m apitypes.FoundMessage) *message {
-	text := textmatch.FoldAll(append([]string{m.Subject, m.From}, m.To...)...)
-	return &message{grant: g.ID, sending: g.Sending, text: text, date: m.Date.Unix(), isSlimmed: g.Archived}
+	subject := textmatch.FoldAll(m.Subject) + "\n"
+	text := subject + textmatch.FoldAll(append([]string{m.From}, m.To...)...)
+	return &message{grant: g.ID, sending: g.Sending, text: text, people: text[len(subject):], date: m.Date.Unix(), isSlimmed: g.Archived}
 }
 
 // A mailCatalog has an account's messages, decrypted, by file. It may have some that were erased since.
@@ -143,7 +145,7 @@ func (s *Service) addMessage(tx *replication.Tx, c *mailCatalog, g *authz.Grant)
 		return err
 	}
 	m := messageOf(g, described)
-	c.bytes += 96 + len(m.text) + 120*len(g.Files)
+	c.bytes += 112 + len(m.text) + 120*len(g.Files)
 	for _, f := range g.Files {
 		c.byFile[f.File] = append(c.byFile[f.File], m)
 	}

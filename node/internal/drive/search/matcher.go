@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -24,6 +23,7 @@ type matcher struct {
 	service *Service
 	tx      *replication.Tx
 	query   textmatch.Query
+	person  textmatch.Query
 	text    *textindex.Lookup
 	mail    mailCatalog
 
@@ -33,13 +33,13 @@ type matcher struct {
 }
 
 type candidate struct {
-	id   authz.FileID
-	rank int // lower is better
-	date int64
+	id    authz.FileID
+	score int32
+	date  int64
 }
 
 func compareCandidates(a, b candidate) int {
-	if order := cmp.Or(a.rank-b.rank, cmp.Compare(b.date, a.date)); order != 0 {
+	if order := cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(b.date, a.date)); order != 0 {
 		return order
 	}
 	return cmp.Compare(a.id, b.id)
@@ -95,22 +95,25 @@ func (m *matcher) consider(it *item) error {
 	if !m.hasKind(it) {
 		return nil
 	}
-	inName := m.termsIn(it.name)
-	inText, outcome := m.termsInText(it)
-	if outcome == extract.NotRead && it.format.CanRead() {
+	inName := m.hitIn(it.name, pointsInName)
+	inText, state := m.hitInText(it)
+	switch {
+	case state == statePending:
 		m.coverage.Pending++
-	} else if outcome != extract.Complete {
+	case state != stateSearchable:
 		m.coverage.Unreadable++
+	case m.Unread:
+		return nil
 	}
 
 	messages, err := m.messagesOf(it.id)
 	if err != nil {
 		return err
 	}
-	_, date, matches := m.match(it, inName|inText, messages)
-	c := candidate{id: it.id, date: date}
-	if !m.isAll(inName) {
-		c.rank = 1
+	best, date, matches := m.match(it, inName.Terms|inText.Terms, messages)
+	c := candidate{id: it.id, date: date, score: inName.Score + inText.Score}
+	if best != nil {
+		c.score += m.hitIn(best.text, pointsInMessage).Score
 	}
 	if !matches || (m.cutoff != nil && compareCandidates(c, *m.cutoff) > 0) {
 		return nil
@@ -139,43 +142,37 @@ func (m *matcher) hasKind(it *item) bool {
 
 func (m *matcher) isAll(terms textindex.Terms) bool { return uint64(terms) == 1<<len(m.query)-1 }
 
-func (m *matcher) termsIn(folded string) (terms textindex.Terms) {
-	for i := range m.query {
-		if strings.Contains(folded, m.query[i].Text) {
-			terms |= 1 << i
-		}
+// hitInText also returns the state of the text. That is stateSearchable if the search has no use for any.
+func (m *matcher) hitInText(it *item) (textindex.Hit, string) {
+	if !m.Contents || !it.isDocument || len(m.query) == 0 && !m.Unread {
+		return textindex.Hit{}, stateSearchable
 	}
-	return terms
+	hit, outcome := m.text.Match(it.document)
+	return hit, stateOf(it.format, outcome)
 }
 
-func (m *matcher) termsInText(it *item) (textindex.Terms, extract.Outcome) {
-	if !m.Contents || it.format == extract.Unsupported || len(m.query) == 0 {
-		return 0, extract.Complete
-	}
-	return m.text.Match(it.document)
-}
-
-// match reports whether a file's own terms and those of one message satisfy the request. It prefers a message that has a
-// term, and then the newest.
+// match reports whether a file's own terms and those of one message satisfy the request. It prefers the message that
+// matches best, and then the newest.
 func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (best *message, date int64, matches bool) {
 	isInPeriod := func(date int64) bool {
 		at := time.Unix(date, 0)
 		return !at.Before(m.Filter.Since) && (m.Filter.Until.IsZero() || !at.After(m.Filter.Until))
 	}
 	if len(messages) == 0 {
-		return nil, it.changed, m.isAll(own) && isInPeriod(it.changed)
+		return nil, it.changed, m.isAll(own) && isInPeriod(it.changed) && len(m.person) == 0
 	}
-	var bestTerms textindex.Terms
+	var bestHit textindex.Hit
 	for _, msg := range messages {
-		terms, at := m.termsIn(msg.text), it.changed
+		hit, at := m.hitIn(msg.text, pointsInMessage), it.changed
 		if msg.isSlimmed && !it.isEdited {
 			at = msg.date
 		}
-		if !m.isAll(own|terms) || !isInPeriod(at) {
+		if !m.isAll(own|hit.Terms) || !isInPeriod(at) || !m.person.MatchesFolded(msg.people) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(min(terms, 1), min(bestTerms, 1)), cmp.Compare(msg.date, best.date)) > 0 {
-			best, bestTerms, date = msg, terms, at
+		order := cmp.Or(cmp.Compare(hit.Score, bestHit.Score), cmp.Compare(min(hit.Terms, 1), min(bestHit.Terms, 1)))
+		if best == nil || cmp.Or(order, cmp.Compare(msg.date, best.date)) > 0 {
+			best, bestHit, date = msg, hit, at
 		}
 	}
 	return best, date, best != nil
@@ -183,8 +180,8 @@ func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (bes
 
 // confirm describes the match of an entry that was read from the ledger, or returns nil.
 func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
-	inText, _ := m.termsInText(&it)
-	own := m.termsIn(it.name) | inText
+	inText, state := m.hitInText(&it)
+	own := m.hitIn(it.name, pointsInName).Terms | inText.Terms
 	messages, err := m.messagesOf(it.id)
 	if err != nil {
 		return nil, err
@@ -198,7 +195,10 @@ func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
 		}
 		if best == nil || described[best] != nil {
 			match := &apitypes.SearchMatch{Date: time.Unix(date, 0).UTC(), Message: described[best]}
-			if inText != 0 {
+			if m.Unread {
+				match.State = state
+			}
+			if inText.Terms != 0 {
 				match.Passage, match.Marks = m.text.Passage(it.document)
 			}
 			return match, nil

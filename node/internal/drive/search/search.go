@@ -8,7 +8,6 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
-	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
 	"github.com/valise-mail/valise/node/internal/links"
@@ -51,6 +50,8 @@ func (s *Service) Start(ctx context.Context) error {
 type Request struct {
 	Words    string
 	Filter   drivetree.Query // its Words are ignored
+	Person   string          // a correspondent of one of the messages
+	Unread   bool            // only the documents that Coverage counts
 	Limit    int
 	Contents bool            // the caller may read files
 	Mail     authz.AccountID // whose messages the caller may see, if any
@@ -67,10 +68,10 @@ type Space struct {
 	Open func(authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error)
 }
 
-// Search returns the best matches: those by name first, and then the newest.
+// Search returns the best matches, and among equal ones the newest first.
 func (s *Service) Search(ctx context.Context, r Request) (result apitypes.SearchResult, err error) {
-	query := textmatch.Parse(r.Words[:min(len(r.Words), maxQueryLength)])
-	if len(r.Words) > maxQueryLength || len(query) > textindex.MaxTerms {
+	query := textmatch.Parse(r.Words[:min(len(r.Words), maxQueryLength)]).WithoutSymbols()
+	if max(len(r.Words), len(r.Person)) > maxQueryLength || len(query) > textindex.MaxTerms {
 		return result, errkind.Invalidf("a search can have up to %d words or phrases, and %d bytes", textindex.MaxTerms, maxQueryLength)
 	}
 	select {
@@ -83,7 +84,7 @@ func (s *Service) Search(ctx context.Context, r Request) (result apitypes.Search
 	r.Contents = r.Contents && s.Indexer.IsEnabled()
 	log := s.grants.current()
 	err = s.Indexer.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		m := matcher{Request: r, service: s, tx: tx, query: query, text: s.Indexer.Index.Lookup(query)}
+		m := matcher{Request: r, service: s, tx: tx, query: query, person: textmatch.Parse(r.Person), text: s.Indexer.Index.Lookup(query)}
 		if r.Mail != "" {
 			if m.mail, err = s.mailOf(ctx, tx, r.Mail, log); err != nil {
 				return err
@@ -93,22 +94,4 @@ func (s *Service) Search(ctx context.Context, r Request) (result apitypes.Search
 		return err
 	})
 	return result, err
-}
-
-// StateOf returns the value for apitypes.Searchability.State.
-func (s *Service) StateOf(file drivetree.Entry) string {
-	key := indexer.KeyOf(file)
-	outcome := s.Indexer.Index.Outcome(key.ID())
-	switch {
-	case !s.Indexer.IsEnabled():
-		return "disabled"
-	case key.Format == extract.Unsupported:
-		return "unsupported"
-	case outcome == extract.NotRead && !key.Format.CanRead():
-		return "no_converter"
-	}
-	return [...]string{
-		extract.NotRead: "pending", extract.Complete: "searchable", extract.Partial: "partial", extract.NoText: "no_text",
-		extract.Encrypted: "encrypted", extract.Damaged: "damaged", extract.TooLarge: "too_large",
-	}[outcome]
 }

@@ -40,4 +40,10 @@ func TestSearchShowsPassagesAndMessages(t *testing.T) {
 	u.resize(1280)
 	u.click("Actions for Payments.docx", "Versions and details")
 	u.WaitForText("The file may be damaged")
+
+	u.visit("search?q=payment&person=purchasing")
+	u.WaitForText("Harbour Street")
+	u.waitUntil(`document.querySelectorAll('#files .match').length === 1`)
+	u.click("Show these files")
+	u.waitUntil(`document.querySelector('#files .match')?.textContent.includes('may be damaged') ?? false`)
 }

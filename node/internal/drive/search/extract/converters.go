@@ -16,6 +16,7 @@ import (
 
 const (
 	maxConverted   = 256 << 20 // bytes of a file that needs a converter
+	maxConversions = 200       // of the files in an archive or a message
 	convertTimeout = 2 * time.Minute
 )
 
@@ -34,7 +35,7 @@ var ErrTimeout = fmt.Errorf("%w: timed out", errSandbox)
 
 // installed lists the converters. LibreOffice's components are packaged separately.
 var installed = sync.OnceValue(func() []string {
-	const script = `! command -v pdftotext >/dev/null || echo pdftotext; ` +
+	const script = `for p in pdftotext tesseract; do ! command -v $p >/dev/null || echo $p; done; ` +
 		`office=$(command -v soffice) && ls "$(dirname "$(readlink -f "$office")")/../share/registry/"`
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -45,31 +46,35 @@ var installed = sync.OnceValue(func() []string {
 
 // CanRead reports whether a format is supported, and this machine has the converter that it needs.
 func (f Format) CanRead() bool {
-	if f < PDF {
-		return f != Unsupported
-	}
-	needs := [...]string{PDF: "pdftotext", LegacyWord: "writer.xcd", LegacyExcel: "calc.xcd", LegacyPowerPoint: "impress.xcd"}
-	return slices.Contains(installed(), needs[f])
+	return f != Unsupported && (f.converter() == "" || slices.Contains(installed(), f.converter()))
 }
 
-func readPDF(ctx context.Context, out *textBuilder, file *io.SectionReader) error {
-	const script = `nice -n 5 pdftotext -enc UTF-8 in - 2>errors || { code=$?; ! grep -q 'Incorrect password' errors || exit 71; fail $code; }`
-	return convert(ctx, file, script, "", func(r io.Reader) error {
-		text, _ := io.ReadAll(io.LimitReader(r, maxSource+1))
-		if err := out.add(text); err != nil || len(text) > maxSource {
-			return errLimit
-		}
+func (f Format) converter() string {
+	return [...]string{PDF: "pdftotext", LegacyWord: "writer.xcd", LegacyExcel: "calc.xcd", LegacyPowerPoint: "impress.xcd", TIFF: "tesseract"}[f]
+}
+
+func (r *reader) readConverted(ctx context.Context, format Format, file *io.SectionReader) error {
+	switch r.conversions++; {
+	case r.Pass == Direct:
+		r.postpone(Conversion)
 		return nil
-	})
+	case !format.CanRead():
+		return errNoConverter
+	case r.conversions > maxConversions:
+		return errLimit
+	case format == PDF:
+		return r.readPDF(ctx, file)
+	}
+	return r.readLegacy(ctx, format, file)
 }
 
 // readLegacy converts to flat OpenDocument, and removes the lines of embedded images.
-func readLegacy(ctx context.Context, out *textBuilder, format Format, file *io.SectionReader) error {
+func (r *reader) readLegacy(ctx context.Context, format Format, file *io.SectionReader) error {
 	const script = `nice -n 5 soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to "$1" in >/dev/null && ` +
 		`LC_ALL=C grep -avE '^ *[A-Za-z0-9+/]{72}$' "in.$1" || fail $?`
 	target := map[Format]string{LegacyWord: "fodt", LegacyExcel: "fods", LegacyPowerPoint: "fodp"}[format]
-	reader := xmlReader{out: out, remaining: maxXML}
-	return convert(ctx, file, script, target, reader.readPart)
+	r.xml.reset()
+	return convert(ctx, file, script, target, r.xml.readPart)
 }
 
 // convert runs a script on a file, and passes its output to consume.
@@ -84,7 +89,7 @@ func convert(ctx context.Context, file *io.SectionReader, script, arg string, co
 	finished := make(chan error, 1)
 	go func() {
 		defer w.Close()
-		finished <- sandbox.Run(ctx, w, file, scriptStart+script, arg)
+		finished <- sandbox.Run(ctx, w, io.NewSectionReader(file, 0, file.Size()), scriptStart+script, arg)
 	}()
 	if err := consume(r); err != nil {
 		cancel()

@@ -3,6 +3,7 @@
 package extract
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,6 +49,11 @@ func TestDocumentsSavedByLibreOffice(t *testing.T) {
 	}
 	if _, outcome := readBytes(t, "a.pdf", []byte("%PDF-1.7 and no more")); outcome != Damaged {
 		t.Errorf("a truncated PDF has outcome %d", outcome)
+	}
+	word := must.Value[[]byte](t)(os.ReadFile(filepath.Join(dir, "a.doc")))
+	word[bytes.Index(word, []byte("\xec\xa5"))+11] |= 1 // fEncrypted
+	if _, outcome := readBytes(t, "a.doc", word); outcome != Encrypted {
+		t.Errorf("a .doc with a password has outcome %d", outcome)
 	}
 	const locked = `pdf:writer_pdf_Export:{"EncryptFile":{"type":"boolean","value":"true"},"DocumentOpenPassword":{"type":"string","value":"x"}}`
 	if _, outcome := save("a.txt", sentence, locked); outcome != Encrypted {

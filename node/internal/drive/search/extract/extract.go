@@ -3,11 +3,10 @@ package extract
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
-	"path"
-	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -15,113 +14,113 @@ import (
 // MaxText is the number of bytes of a document's text that are kept, about 1,500 pages.
 const MaxText = 4 << 20
 
-// A Format says how a file is read. Nodes exchange its values.
-type Format uint8
-
-// The formats. Those from PDF on need a converter.
-const (
-	Unsupported Format = iota
-	Text
-	HTML
-	Office // Office Open XML and OpenDocument
-	PDF
-	LegacyWord
-	LegacyExcel
-	LegacyPowerPoint
+var (
+	errEncrypted   = errors.New("the document is encrypted")
+	errDamaged     = errors.New("the document is damaged")
+	errLimit       = errors.New("the document exceeds a limit")
+	errUnsupported = errors.New("a part of the document has an unsupported format")
+	errNoConverter = errors.New("the converter is not installed")
+	errSandbox     = errors.New("cannot run the converter")
 )
 
-// FormatOf returns the format for a file name.
-func FormatOf(name string) Format {
-	switch strings.ToLower(strings.TrimPrefix(path.Ext(name), ".")) {
-	case "txt", "text", "md", "markdown", "rst", "tex", "csv", "tsv", "log", "json", "xml", "yaml", "yml", "ics", "vcf",
-		"ini", "toml", "sql":
-		return Text
-	case "html", "htm", "xhtml":
-		return HTML
-	case "docx", "docm", "dotx", "xlsx", "xlsm", "xltx", "pptx", "pptm", "ppsx", "potx",
-		"odt", "ott", "ods", "ots", "odp", "otp", "odg":
-		return Office
-	case "pdf":
-		return PDF
-	case "doc", "rtf":
-		return LegacyWord
-	case "xls":
-		return LegacyExcel
-	case "ppt", "pps":
-		return LegacyPowerPoint
-	}
-	return Unsupported
+// Options control one reading.
+type Options struct {
+	Pass Pass
+	// Yield, if set, is called before each contained file and scanned page, and may wait. It fails only if its context has ended.
+	Yield func(context.Context) error
 }
 
-// An Outcome says how much of a document could be read. Nodes store and exchange its values.
-type Outcome uint8
+// A reader reads one file, and those that it contains.
+type reader struct {
+	Options
+	out textBuilder
+	xml xmlReader
 
-// The outcomes. Only Complete and Partial come with text.
-const (
-	NotRead Outcome = iota
-	Complete
-	Partial
-	NoText
-	Encrypted
-	Damaged
-	TooLarge
-)
+	postponed Pass  // the first later pass that would add text; Direct if there is none
+	skipped   error // the first reason why a part was not read
 
-var (
-	errEncrypted = errors.New("the document is encrypted")
-	errDamaged   = errors.New("the document is damaged")
-	errLimit     = errors.New("the document exceeds a limit")
-	errSandbox   = errors.New("cannot run the converter")
-)
+	depth, members, held, unpacked, conversions, scannedPages int // for the limits
+}
 
 // Read returns a document's text as valid UTF-8, with single spaces. An error is not the document's fault, so a later
 // attempt may succeed.
-func Read(ctx context.Context, format Format, file io.ReaderAt, size int64) (string, Outcome, error) {
+func Read(ctx context.Context, format Format, file io.ReaderAt, size int64, options Options) (string, Outcome, error) {
 	source := &watchedReader{ReaderAt: file}
-	var out textBuilder
-	err := read(ctx, &out, format, io.NewSectionReader(source, 0, size))
+	r := &reader{Options: options}
+	r.xml = xmlReader{out: &r.out, remaining: maxXML}
+	if r.Yield == nil {
+		r.Yield = context.Context.Err
+	}
+	err := r.read(ctx, format, io.NewSectionReader(source, 0, size))
 	if errors.Is(err, errSandbox) || source.err != nil || ctx.Err() != nil {
 		return "", NotRead, errors.Join(source.err, ctx.Err(), err)
 	}
 
-	text := string(bytes.TrimSpace(out.text))
-	switch {
-	case size == 0, err == nil && (text != "" || format == Text):
+	r.skip(err)
+	text := string(bytes.TrimSpace(r.out.text))
+	if size == 0 || format == Text && err == nil {
 		return text, Complete, nil
-	case text != "":
-		return text, Partial, nil
-	case err == nil:
-		return "", NoText, nil
-	case errors.Is(err, errEncrypted):
-		return "", Encrypted, nil
-	case errors.Is(err, errLimit):
-		return "", TooLarge, nil
 	}
-	return "", Damaged, nil
+	return text, r.outcome(text != ""), nil
 }
 
-func read(ctx context.Context, out *textBuilder, format Format, file *io.SectionReader) error {
-	if format == Text || format == HTML {
-		return readText(out, file, format == HTML)
+func (r *reader) outcome(hasText bool) Outcome {
+	switch err := r.skipped; {
+	case r.postponed == Conversion:
+		return AwaitsConverter
+	case r.postponed == Recognition && hasText:
+		return PartlyScanned
+	case r.postponed == Recognition:
+		return Scanned
+	case err == nil && hasText:
+		return Complete
+	case err == nil:
+		return NoText
+	case errors.Is(err, errEncrypted):
+		return Encrypted
+	case errors.Is(err, errNoConverter):
+		return NoConverter
+	case hasText:
+		return Partial
+	case errors.Is(err, errLimit):
+		return TooLarge
+	case errors.Is(err, errUnsupported):
+		return UnsupportedParts
+	}
+	return Damaged
+}
+
+func (r *reader) skip(reason error) { r.skipped = cmp.Or(r.skipped, reason) }
+
+func (r *reader) postpone(until Pass) { r.postponed = min(cmp.Or(r.postponed, until), until) }
+
+func (r *reader) read(ctx context.Context, format Format, file *io.SectionReader) error {
+	switch format {
+	case Text, HTML:
+		return readText(&r.out, file, format == HTML)
+	case ZIP:
+		return r.readZIP(ctx, file)
+	case TIFF:
+		return r.readTIFF(ctx, file)
 	}
 	start, err := io.ReadAll(io.NewSectionReader(file, 0, 1024))
-	if err != nil {
-		return err
-	}
-	isCompound := bytes.HasPrefix(start, []byte("\xd0\xcf\x11\xe0"))
 	switch {
+	case err != nil:
+		return err
 	case format == PDF && bytes.Contains(start, []byte("%PDF-")):
-		return readPDF(ctx, out, file)
+		return r.readConverted(ctx, format, file)
 	case bytes.HasPrefix(start, []byte("PK\x03\x04")):
-		return readOffice(out, file)
-	case format == Office && isCompound: // the container of a password-protected document
-		return errEncrypted
+		return r.xml.readOffice(file)
+	case bytes.HasPrefix(start, []byte("\xd0\xcf\x11\xe0")) && format != PDF:
+		return r.readCompound(ctx, format, file)
+	case format == Mail:
+		return r.readMIME(ctx, file)
 	case format == Office, format == PDF:
 		return errDamaged
-	case isCompound, bytes.HasPrefix(start, []byte(`{\rtf`)):
-		return readLegacy(ctx, out, format, file)
+	case bytes.HasPrefix(start, []byte(`{\rtf`)):
+		return r.readConverted(ctx, format, file)
 	}
-	return readText(out, file, true) // web applications export HTML and CSV as .doc and .xls
+	return readText(&r.out, file, true) // web applications export HTML and CSV as .doc and .xls
 }
 
 // A watchedReader remembers a failure of the storage, which a parser would report as damage.
@@ -153,6 +152,13 @@ func (b *textBuilder) add(text []byte) error {
 		}
 	}
 	return nil
+}
+
+// addField adds text that is separate from its neighbours.
+func (b *textBuilder) addField(text string) error {
+	b.separate()
+	defer b.separate()
+	return b.add([]byte(text))
 }
 
 func (b *textBuilder) separate() {

@@ -17,7 +17,12 @@ import (
 
 func readBytes(t *testing.T, name string, data []byte) (string, Outcome) {
 	t.Helper()
-	text, outcome, err := Read(t.Context(), FormatOf(name), bytes.NewReader(data), int64(len(data)))
+	return readInPass(t, Conversion, name, data)
+}
+
+func readInPass(t *testing.T, pass Pass, name string, data []byte) (string, Outcome) {
+	t.Helper()
+	text, outcome, err := Read(t.Context(), FormatOf(name), bytes.NewReader(data), int64(len(data)), Options{Pass: pass})
 	must.OK(t, err)
 	return text, outcome
 }
@@ -80,7 +85,7 @@ func TestTextAndOutcome(t *testing.T) {
 		{"binary.txt", make([]byte, 100), "", Damaged},
 		{"damaged.pdf", []byte("no PDF"), "", Damaged},
 		{"damaged.docx", zipOf(t, "word/document.xml", word)[:60], "", Damaged},
-		{"locked.docx", []byte("\xd0\xcf\x11\xe0"), "", Encrypted},
+		{"locked.docx", compoundOf("EncryptedPackage", ""), "", Encrypted},
 		{"locked.odt", zipOf(t, "META-INF/manifest.xml", "<manifest:encryption-data/>"), "", Encrypted},
 		{"bomb.docx", zipOf(t, "word/document.xml", strings.Repeat(" ", 2*maxXMLToken)), "", TooLarge},
 		{"parts.odt", zipOf(t, strings.Fields(strings.Repeat("content.xml <a/> ", maxParts+1))...), "", TooLarge},
@@ -97,8 +102,8 @@ type failingDisk struct{}
 func (failingDisk) ReadAt([]byte, int64) (int, error) { return 0, os.ErrDeadlineExceeded }
 
 func TestStorageFailureIsNotDamage(t *testing.T) {
-	for format := Text; format <= LegacyPowerPoint; format++ {
-		if _, outcome, err := Read(t.Context(), format, failingDisk{}, 100); outcome != NotRead || !errors.Is(err, os.ErrDeadlineExceeded) {
+	for format := Text; format <= TIFF; format++ {
+		if _, outcome, err := Read(t.Context(), format, failingDisk{}, 100, Options{}); outcome != NotRead || !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("format %d: outcome %d, %v", format, outcome, err)
 		}
 	}
@@ -109,7 +114,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(zipOf(f, "content.xml", "<text:p>one<text:s/>two</text:p>"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for name, data := range map[string][]byte{"a.txt": data, "a.html": data, "a.docx": data, "a.odt": zipOf(t, "content.xml", string(data))} {
-			if text, _ := readBytes(t, name, data); !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\n\x1b") {
+			if text, _ := readInPass(t, Direct, name, data); !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\n\x1b") {
 				t.Errorf("%s: %q", name, text)
 			}
 		}

@@ -26,17 +26,15 @@ const maxParts = 3000
 
 var textParts = regexp.MustCompile(`(?i)^(content|styles|Object \d+/content|` +
 	`word/(document|header|footer|footnotes|endnotes|comments)\d*|` +
-	`xl/(sharedStrings|workbook|comments\d*|(worksheets|drawings)/[^/]+)|` +
-	`ppt/(slides|notesSlides)/[^/]+|(word|xl|ppt)/(charts/chart|diagrams/data)\d*)\.xml$`)
+	`xl/(sharedStrings|styles|workbook|comments\d*|(worksheets|drawings|comments|threadedComments)/[^/]+)|` +
+	`ppt/(slides|notesSlides|comments)/[^/]+|(word|xl|ppt)/(charts/chart|diagrams/data)\d*)\.xml$`)
 
 // readOffice reads Office Open XML and OpenDocument.
-func readOffice(out *textBuilder, file *io.SectionReader) error {
-	source := &limitedReaderAt{ReaderAt: file, remaining: maxZipDirectory}
-	archive, err := zip.NewReader(source, file.Size())
+func (x *xmlReader) readOffice(file *io.SectionReader) error {
+	archive, err := openZIP(file)
 	if err != nil {
 		return err
 	}
-	source.remaining = 2 * maxXML
 
 	var parts []*zip.File
 	for _, part := range archive.File {
@@ -50,10 +48,10 @@ func readOffice(out *textBuilder, file *io.SectionReader) error {
 	if len(parts) == 0 {
 		return errDamaged
 	}
-	// This order puts slide 2 before slide 10, and a workbook's words before its numbers.
+	// This order puts slide 2 before slide 10, and a workbook's styles and words before its numbers.
 	slices.SortFunc(parts, func(a, b *zip.File) int { return cmp.Or(len(a.Name)-len(b.Name), cmp.Compare(a.Name, b.Name)) })
 
-	reader := xmlReader{out: out, remaining: maxXML}
+	x.reset()
 	for i, part := range parts {
 		if i == maxParts {
 			return errLimit
@@ -62,7 +60,7 @@ func readOffice(out *textBuilder, file *io.SectionReader) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(reader.readPart(content), content.Close()); err != nil {
+		if err := errors.Join(x.readPart(content), content.Close()); err != nil {
 			return err
 		}
 	}
@@ -98,7 +96,11 @@ type xmlReader struct {
 
 	textDepth, skipDepth int  // the numbers of open elements whose character data is text, or is skipped
 	isSharedString       bool // the current cell's value is only an index
+	workbook             workbook
 }
+
+// reset prepares for the next document, which shares the limit.
+func (x *xmlReader) reset() { *x = xmlReader{out: x.out, remaining: x.remaining} }
 
 func (x *xmlReader) readPart(part io.Reader) error {
 	limited := &io.LimitedReader{R: transform.NewReader(part, unicode.BOMOverride(transform.Nop))}
@@ -115,7 +117,7 @@ func (x *xmlReader) readPart(part io.Reader) error {
 			x.crossTag(token.Name, -1)
 		case xml.CharData:
 			if x.textDepth > 0 && x.skipDepth == 0 {
-				err = x.out.add(token)
+				err = x.out.add(x.workbook.show(token))
 			}
 		}
 		switch {
@@ -131,6 +133,7 @@ func (x *xmlReader) readPart(part io.Reader) error {
 
 func (x *xmlReader) start(e xml.StartElement) error {
 	x.crossTag(e.Name, 1)
+	x.workbook.start(e)
 	switch e.Name.Local {
 	case "c":
 		x.isSharedString = attribute(e, "t") == "s"
@@ -152,6 +155,11 @@ func (x *xmlReader) crossTag(name xml.Name, step int) {
 			x.textDepth += step
 		}
 		x.out.separate()
+	case "text", "oddHeader", "oddFooter", "evenHeader", "evenFooter", "firstHeader", "firstFooter":
+		if name.Space != "office" { // a comment, and not the body of an OpenDocument text
+			x.textDepth += step
+			x.out.separate()
+		}
 	case "p", "h":
 		if name.Space == "text" { // OpenDocument
 			x.textDepth += step

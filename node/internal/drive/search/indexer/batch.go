@@ -30,10 +30,10 @@ type task struct {
 }
 
 // appendTask adds the task for an entry's record, if it needs one.
-func (x *Indexer) appendTask(tasks []task, tx *replication.Tx, c change, record []byte) []task {
+func (l *lane) appendTask(tasks []task, tx *replication.Tx, c change, record []byte) []task {
 	e, _, err := drivetree.DecodeEntry(c.key, record)
 	t := task{change: c, document: KeyOf(e)}
-	if err == nil && (x.Index.Outcome(t.document.ID()) != extract.NotRead || !t.document.Format.CanRead()) {
+	if err == nil && !l.needs(t.document) {
 		return tasks
 	}
 	if err == nil {
@@ -41,18 +41,27 @@ func (x *Indexer) appendTask(tasks []task, tx *replication.Tx, c change, record 
 	}
 	var holders []peer.ID
 	if err == nil {
-		holders, err = x.Blobs.Copies.Holders(tx, t.version.Root)
+		holders, err = l.Blobs.Copies.Holders(tx, t.version.Root)
 	}
 	if err != nil { // one file must not stop the others
-		x.Cluster.Log.Debug("cannot index a file", "file", e.ID, "err", err)
+		l.Cluster.Log.Debug("cannot index a file", "file", e.ID, "err", err)
 		return tasks
 	}
 	t.document.Root = t.version.Root.Bytes()
-	t.isHeld = slices.Contains(holders, x.Cluster.Identity.ID)
-	t.readers = readersAmong(x.Cluster.Members.All(), holders)
-	inBucket, _ := x.Blobs.Store.InBucket(t.version.Root)
-	t.isRemote = slices.Contains(t.readers, x.Cluster.Identity.ID) && (inBucket || !t.isHeld)
+	t.isHeld = slices.Contains(holders, l.Cluster.Identity.ID)
+	t.readers = readersAmong(l.Cluster.Members.All(), holders)
+	if l.pass == extract.Recognition && len(t.readers) > 1 { // all nodes choose the same one
+		slices.Sort(t.readers)
+		t.readers = t.readers[int(t.document.ID()[0])%len(t.readers):][:1]
+	}
+	inBucket, _ := l.Blobs.Store.InBucket(t.version.Root)
+	t.isRemote = slices.Contains(t.readers, l.Cluster.Identity.ID) && (inBucket || !t.isHeld)
 	return append(tasks, t)
+}
+
+func (l *lane) needs(key textindex.Key) bool {
+	next, canRun := extract.NextPass(key.Format, l.Index.Outcome(key.ID()))
+	return canRun && next == l.pass
 }
 
 // readersAmong returns the full nodes that have a replica. If only blocks-only nodes have one, it returns a single full
@@ -83,9 +92,10 @@ const flushInterval = 2 * time.Second
 
 // A batch collects the documents of one run of a job.
 type batch struct {
-	*Indexer
+	*lane
 	documents []textindex.Document
 	has       map[textindex.ID]bool
+	tasks     []task // those of documents, and the current ones
 	weight    int
 	flushedAt time.Time
 	added     int64
@@ -96,16 +106,15 @@ type batch struct {
 	pacer pacer
 }
 
-func (x *Indexer) newBatch() (*batch, error) {
+func (l *lane) newBatch() (*batch, error) {
 	return &batch{
-		Indexer: x, has: map[textindex.ID]bool{}, unreachable: map[peer.ID]bool{},
-		flushedAt: time.Now(), pacer: newPacer(x.activity),
-	}, x.Index.Load()
+		lane: l, has: map[textindex.ID]bool{}, unreachable: map[peer.ID]bool{},
+		flushedAt: time.Now(), pacer: newPacer(l.activity),
+	}, l.Index.Load()
 }
 
 func (b *batch) isDone(t task) bool {
-	id := t.document.ID()
-	return b.has[id] || b.Index.Outcome(id) != extract.NotRead
+	return b.has[t.document.ID()] || !b.needs(t.document)
 }
 
 // process reads or fetches each document, and postpones those that are not available.
@@ -113,6 +122,9 @@ func (b *batch) process(ctx context.Context, tasks []task) error {
 	if len(tasks) > 0 && b.LowOnSpace() {
 		return errors.New("the disk is almost full")
 	}
+	b.working.Add(1)
+	defer b.working.Add(-1)
+	b.tasks = append(slices.DeleteFunc(b.tasks, func(t task) bool { return !b.has[t.document.ID()] }), tasks...)
 	// Another node's text is cheaper than the document from a bucket or a blocks-only node.
 	if err := b.fetch(ctx, tasks, func(t task, _ peer.ID) bool { return t.isRemote }); err != nil {
 		return err
@@ -152,6 +164,12 @@ func (b *batch) read(ctx context.Context, t task) (textindex.Document, error) {
 	if b.timeouts.isWaiting(d.ID()) {
 		return d, extract.ErrTimeout
 	}
+	if b.pass == extract.Recognition {
+		resume := lifecycle.Pause(ctx)
+		b.recognising.Lock()
+		resume()
+		defer b.recognising.Unlock()
+	}
 	key, err := t.version.RootKey(b.Cluster.Keys)
 	if err != nil {
 		return d, err
@@ -168,11 +186,14 @@ func (b *batch) read(ctx context.Context, t task) (textindex.Document, error) {
 
 	d.Outcome = extract.Damaged // if a parser panics
 	_ = lifecycle.Contain(ctx, b.Cluster.Log, "text extraction", func() error {
-		d.Text, d.Outcome, err = extract.Read(ctx, d.Format, file, file.Size())
+		d.Text, d.Outcome, err = extract.Read(ctx, d.Format, file, file.Size(), extract.Options{Pass: b.pass, Yield: b.yield})
 		return nil
 	})
 	if errors.Is(err, extract.ErrTimeout) && b.timeouts.record(d.ID()) {
 		d.Outcome, err = extract.TooLarge, nil
+		if d.Text = b.Index.Get(d.Key).Text; d.Text != "" { // from an earlier pass
+			d.Outcome = extract.Partial
+		}
 	}
 	return d, err
 }
@@ -181,7 +202,7 @@ func (b *batch) add(d textindex.Document) error {
 	b.documents = append(b.documents, d)
 	b.has[d.ID()] = true
 	b.weight += d.Weight()
-	if b.weight >= textindex.BatchWeight || time.Since(b.flushedAt) >= flushInterval {
+	if b.weight >= textindex.BatchWeight || time.Since(b.flushedAt) >= flushInterval || b.pass == extract.Recognition {
 		return b.flush()
 	}
 	return nil
@@ -193,10 +214,21 @@ func (b *batch) flush() (err error) {
 	}
 	if err == nil {
 		b.added += int64(len(b.documents))
+		b.passOn()
 	}
 	b.documents, b.weight, b.flushedAt = nil, 0, time.Now()
 	clear(b.has)
 	return err
+}
+
+// passOn queues those of the batch's documents that need a later pass.
+func (b *batch) passOn() {
+	for _, t := range b.tasks {
+		id := t.document.ID()
+		if next, canRun := extract.NextPass(t.document.Format, b.Index.Outcome(id)); canRun && b.has[id] && next > b.pass {
+			b.lanes[next].enqueue(change{key: t.key})
+		}
+	}
 }
 
 func (x *Indexer) activity() activity {

@@ -5,7 +5,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
 )
 
@@ -38,4 +42,15 @@ func TestTimedOutDocumentGetsOneMoreAttempt(t *testing.T) {
 			t.Error("the second attempt is not due, or not the last")
 		}
 	})
+}
+
+func TestOlderNodesGetOnlyWhatTheyUnderstand(t *testing.T) {
+	x := &Indexer{Index: textindex.Index{FS: vfs.NewMem(), Dir: "/index", Exists: func([]byte) (bool, error) { return true, nil }}}
+	for outcome := extract.Complete; outcome <= extract.MaxOutcome; outcome++ {
+		key := textindex.Key{Root: []byte{byte(outcome)}, Format: extract.PDF}
+		must.OK(t, x.Index.Add([]textindex.Document{{Key: key, Outcome: outcome, Text: "pay" + textmatch.LineBreak + "ment"}}))
+		if d := x.getForFirstProtocol(key); d.Outcome > extract.TooLarge || d.Text != "payment" {
+			t.Errorf("outcome %d is served as %+v", outcome, d)
+		}
+	}
 }

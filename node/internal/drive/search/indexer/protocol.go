@@ -8,12 +8,14 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/dht"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/node/internal/cluster/frame"
 	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
@@ -22,9 +24,12 @@ import (
 // A node without a replica asks for a document's text. The request is a frame with a list of keys. The response is one
 // DEFLATE stream, with a textHeader frame and the text for each key.
 const (
-	protocolName = "text/1"
-	dialTimeout  = 3 * time.Second
-	textTimeout  = 2 * time.Minute // for each document
+	protocolName = "text/2"
+	// firstProtocolName is only served, because its nodes extract less text.
+	firstProtocolName = "text/1"
+
+	dialTimeout = 3 * time.Second
+	textTimeout = 2 * time.Minute // for each document
 )
 
 type textHeader struct {
@@ -32,7 +37,7 @@ type textHeader struct {
 	Length  uint32          `cbor:"2,keyasint"`
 }
 
-func (x *Indexer) serve(stream network.Stream) {
+func (x *Indexer) serve(stream network.Stream, get func(textindex.Key) textindex.Document) {
 	defer stream.Close()
 	defer dht.Deadline(x.Cluster.Lifecycle.Context(), stream, textTimeout)()
 	var keys []textindex.Key
@@ -41,7 +46,7 @@ func (x *Indexer) serve(stream network.Stream) {
 	err = errors.Join(err, frame.Read(stream, &keys))
 	for i := 0; i < len(keys) && err == nil; i++ {
 		stream.SetDeadline(time.Now().Add(textTimeout))
-		d := x.Index.Get(keys[i])
+		d := get(keys[i])
 		if err = frame.Write(out, textHeader{d.Outcome, uint32(len(d.Text))}); err == nil {
 			_, err = io.WriteString(out, d.Text)
 		}
@@ -49,6 +54,20 @@ func (x *Indexer) serve(stream network.Stream) {
 	if err != nil || out.Close() != nil || buffered.Flush() != nil {
 		stream.Reset()
 	}
+}
+
+// getForFirstProtocol returns a document in a form that release 0.4.0 accepts.
+func (x *Indexer) getForFirstProtocol(key textindex.Key) textindex.Document {
+	d := x.Index.Get(key)
+	d.Text = strings.ReplaceAll(d.Text, textmatch.LineBreak, "")
+	switch {
+	case d.Outcome <= extract.TooLarge:
+	case d.Text != "":
+		d.Outcome = extract.Partial
+	default:
+		d.Outcome = extract.NoText
+	}
+	return d
 }
 
 // fetch asks other nodes for the text of documents, those at this site first.
@@ -75,6 +94,9 @@ func (b *batch) fetch(ctx context.Context, tasks []task, shouldAsk func(task, pe
 				b.Cluster.Log.DebugContext(ctx, "cannot fetch text for the search index", "peer", id, "err", err)
 				b.unreachable[id] = true
 				break
+			}
+			if !d.Outcome.Improves(b.Index.Outcome(d.ID())) {
+				continue
 			}
 			if err := b.add(d); err != nil {
 				return err
@@ -118,7 +140,7 @@ func readDocument(r io.Reader, key textindex.Key) (textindex.Document, error) {
 	if err := frame.Read(r, &header); err != nil {
 		return textindex.Document{}, err
 	}
-	if header.Length > extract.MaxText || header.Outcome > extract.TooLarge {
+	if header.Length > extract.MaxText || header.Outcome > extract.MaxOutcome {
 		return textindex.Document{}, errors.New("invalid response")
 	}
 	text := make([]byte, header.Length)

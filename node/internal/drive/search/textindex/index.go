@@ -166,7 +166,9 @@ func (x *Index) insert(s *segment) {
 	}
 	x.segments[s.name] = s
 	for i, key := range s.Keys {
-		x.places[key.ID()] = place{s, i}
+		if id := key.ID(); !x.places[id].outcome().Improves(s.Outcomes[i]) { // an earlier pass may have left a duplicate
+			x.places[id] = place{s, i}
+		}
 	}
 	s.Keys = nil
 }

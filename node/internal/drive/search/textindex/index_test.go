@@ -50,7 +50,7 @@ func TestIndexAgreesWithScanning(t *testing.T) {
 	words := func(count int) string {
 		list := make([]string, count)
 		for i := range list {
-			list[i] = fmt.Sprint("w", random.IntN(1<<random.IntN(12)))
+			list[i] = strings.Map(func(digit rune) rune { return digit - '0' + 'k' }, fmt.Sprint(random.IntN(1<<random.IntN(12))))
 		}
 		return strings.Join(list, " ")
 	}
@@ -67,8 +67,14 @@ func TestIndexAgreesWithScanning(t *testing.T) {
 
 		phrase := words(1 + random.IntN(3))
 		lookup := f.Lookup(textmatch.Parse(`absent "` + phrase))
+		prefix := (words(1) + "kk")[:3]
+		byPrefix := f.Lookup(textmatch.Parse(prefix))
 		for root, text := range f.texts {
-			terms, outcome := lookup.Match(keyOf(root).ID())
+			hit, outcome := lookup.Match(keyOf(root).ID())
+			terms := hit.Terms
+			if hit, _ := byPrefix.Match(keyOf(root).ID()); (hit.Terms == 1) != strings.Contains(" "+text, " "+prefix) {
+				t.Fatalf("step %d: the beginning %q in %s: %+v", step, prefix, root, hit)
+			}
 			if want := strings.Contains(" "+text+" ", " "+phrase+" "); (terms == 2) != want || (outcome == extract.NotRead) != (text == "") {
 				t.Fatalf("step %d: %q in %s: terms %b, outcome %d; want a match: %v", step, phrase, root, terms, outcome, want)
 			}
@@ -148,5 +154,17 @@ func TestErasedSegmentCannotBeRecovered(t *testing.T) {
 	f.reopen(t, "secret")
 	if text := f.Get(keyOf("root")).Text; text != "" {
 		t.Errorf("recovered %q", text)
+	}
+}
+
+func TestLaterPassWinsAfterARestart(t *testing.T) {
+	for range 8 { // segments are loaded in random order
+		f := newFixture(t)
+		must.OK(t, f.Add([]Document{f.document("scan", "text")}))
+		must.OK(t, f.Add([]Document{{Key: keyOf("scan"), Outcome: extract.Scanned}}))
+		f.reopen(t, "secret")
+		if d := f.Get(keyOf("scan")); d.Text != "text" {
+			t.Fatalf("got %+v", d)
+		}
 	}
 }

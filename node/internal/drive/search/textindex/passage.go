@@ -1,7 +1,9 @@
 package textindex
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/valise-mail/valise/internal/format/textinput"
@@ -21,7 +23,7 @@ func (l *Lookup) Passage(id ID) (passage string, marks []apitypes.TextRange) {
 	defer l.index.mu.RUnlock()
 	p := l.index.places[id]
 	h, _ := l.hitAt(p)
-	if h.terms == 0 {
+	if h.Terms == 0 {
 		return "", nil
 	}
 	first, end := p.textBlocksOf(p.document)
@@ -34,7 +36,7 @@ func (l *Lookup) Passage(id ID) (passage string, marks []apitypes.TextRange) {
 		}
 		return err
 	})
-	return passage, l.marksIn(passage)
+	return strings.ReplaceAll(passage, textmatch.LineBreak, ""), l.marksIn(passage)
 }
 
 // excerpt returns the whole words around word number n.
@@ -64,23 +66,22 @@ func excerpt(text string, n int) string {
 	return before + textinput.Truncate(text[start:end], bytesBefore+bytesAfter) + after
 }
 
+// marksIn returns the ranges that the matches have once the line breaks are removed.
 func (l *Lookup) marksIn(passage string) (marks []apitypes.TextRange) {
-	var words []textmatch.Word
-	var hashes []uint64
-	for word := range textmatch.Words(passage) {
-		words, hashes = append(words, word), append(hashes, hashOf(word.Folded))
+	dictionary, words := textmatch.DictionaryOf(passage)
+	var spans []textmatch.Span
+	for _, pattern := range l.patterns {
+		spans = append(spans, pattern.Find(dictionary)...)
 	}
-	for i := 0; i < len(words); i++ {
-		length := 0
-		for _, term := range l.words {
-			if slices.Equal(term, hashes[i:min(len(hashes), i+len(term))]) {
-				length = max(length, len(term))
-			}
-		}
-		if length > 0 {
-			start := utf8.RuneCountInString(passage[:words[i].Start])
-			i += length - 1
-			marks = append(marks, apitypes.TextRange{Start: start, End: utf8.RuneCountInString(passage[:words[i].End])})
+	slices.SortFunc(spans, func(a, b textmatch.Span) int { return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.End, a.End)) })
+	offset := func(at int) int {
+		return utf8.RuneCountInString(passage[:at]) - strings.Count(passage[:at], textmatch.LineBreak)
+	}
+	var end uint32
+	for _, span := range spans {
+		if span.Start >= end {
+			end = span.End
+			marks = append(marks, apitypes.TextRange{Start: offset(words[span.Start].Start), End: offset(words[end-1].End)})
 		}
 	}
 	return marks

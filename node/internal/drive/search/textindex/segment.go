@@ -20,7 +20,7 @@ import (
 
 // keyLabel must change whenever the file format, the splitting of words or the extraction does. Older segments then
 // count as damaged, and are rebuilt.
-const keyLabel = "valise search index 1"
+const keyLabel = "valise search index 2"
 
 // A segment is an immutable file. It holds the salt of its key; then text blocks, posting blocks and the directory, which
 // are encrypted separately; and finally the directory's offset.
@@ -38,10 +38,10 @@ type directory struct {
 	Outcomes []extract.Outcome
 	Starts   []uint32 // the first position of each document, and then the end
 
-	TextStarts  []uint32 // the first position in each text block
-	FirstHashes []uint64 // the first word in each posting block
-	Offsets     []uint32 // of each block, and then of the directory
-	Weight      int      // of all documents
+	TextStarts []uint32 // the first position in each text block
+	FirstKeys  [][]byte // the first in each posting block
+	Offsets    []uint32 // of each block, and then of the directory
+	Weight     int      // of all documents
 }
 
 const saltSize = 32
@@ -61,7 +61,7 @@ func (s *segment) deriveKey(secret, salt []byte) error {
 func nonceAt(offset uint32) []byte { return binary.BigEndian.AppendUint32(make([]byte, 8, 12), offset) }
 
 // lastAtMost returns the index of the last element that does not exceed value, or -1.
-func lastAtMost[T uint32 | uint64](sorted []T, value T) int {
+func lastAtMost(sorted []uint32, value uint32) int {
 	return sort.Search(len(sorted), func(i int) bool { return sorted[i] > value }) - 1
 }
 
@@ -132,53 +132,4 @@ func (f segmentFile) text(first, end int) (string, error) {
 		text = append(text, data...)
 	}
 	return string(text), nil
-}
-
-// positions returns where a word occurs, in ascending order. See segmentWriter.writePostings for the encoding.
-func (f segmentFile) positions(word uint64) ([]uint32, error) {
-	n := lastAtMost(f.FirstHashes, word)
-	if n < 0 {
-		return nil, nil
-	}
-	data, err := f.block(len(f.TextStarts) + n)
-	next := func() uint64 {
-		value, length := binary.Uvarint(data)
-		data = data[length:]
-		return value
-	}
-	for hash := f.FirstHashes[n]; len(data) > 0 && hash <= word; {
-		hash += next()
-		length := next()
-		if hash != word {
-			data = data[length:]
-			continue
-		}
-		positions, position := make([]uint32, 0, length), uint32(0)
-		for data = data[:length]; len(data) > 0; {
-			position += uint32(next())
-			positions = append(positions, position)
-		}
-		return positions, nil
-	}
-	return nil, err
-}
-
-// phrase returns the positions at which the words follow each other.
-func (f segmentFile) phrase(words []uint64) ([]uint32, error) {
-	starts, err := f.positions(words[0])
-	for i := 1; i < len(words) && len(starts) > 0; i++ {
-		var following []uint32
-		following, err = f.positions(words[i])
-		kept := starts[:0]
-		for _, start := range starts {
-			for len(following) > 0 && following[0] < start+uint32(i) {
-				following = following[1:]
-			}
-			if len(following) > 0 && following[0] == start+uint32(i) {
-				kept = append(kept, start)
-			}
-		}
-		starts = kept
-	}
-	return starts, err
 }

@@ -2,7 +2,7 @@
 // and the browser lays out only the groups near the viewport.
 import { button, byId, changeDetector, element, icon, setChildren, smallScreen } from './dom'
 import { Row, showsLocation } from './row'
-import { coverageText } from './search'
+import { coverageLine } from './search'
 import { emit, on, select, selection, sortBy, state, writableFolder, type Column } from './state'
 import { t } from './format'
 
@@ -274,7 +274,7 @@ export function mountList() {
   const coverage = element('p', { id: 'coverage', class: 'soft' })
   on(['entries'], () => {
     coverage.hidden = !state.coverage
-    coverage.textContent = state.coverage ? coverageText(state.coverage) : ''
+    coverage.replaceChildren(...(state.coverage ? coverageLine(state.coverage) : []))
   })
   selectAll.onchange = () => select(selectAll.checked ? state.shown : [])
   table.addEventListener('focusin', event => setCurrent(rowAt(event.target) ?? current))

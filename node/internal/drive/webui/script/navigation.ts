@@ -62,8 +62,13 @@ function enterView(mode: Mode) {
 async function search(): Promise<SearchResult> {
   const terms = urlParam('q').trim()
   const days = Number(urlParam('days'))
-  const filters = { kind: urlParam('kind'), since: days && new Date(now() - days * dayMs).toISOString() }
-  if (!terms && !filters.kind && !days) return { entries: [] }
+  const filters = {
+    kind: urlParam('kind'),
+    person: urlParam('person'),
+    unread: urlParam('unread'),
+    since: days && new Date(now() - days * dayMs).toISOString(),
+  }
+  if (!terms && !Object.values(filters).some(Boolean)) return { entries: [] }
   // An email address is searched for both as text and as a person.
   const fields = /^\S+@\S+\.\S+$/.test(terms) ? ['with', 'q'] : ['q']
   const found = await Promise.all(

@@ -1,5 +1,5 @@
 // Shows why a search found an entry, and what it could not look into.
-import { get } from './api'
+import { get, queryString } from './api'
 import { element, icon, type Child } from './dom'
 import { formatRelativeDate, t } from './format'
 import type { Entry, FoundMessage, Searchability, SearchCoverage, SearchMatch } from './types'
@@ -31,22 +31,8 @@ function messageLine({ from, to, subject, date }: FoundMessage) {
   return element('p', { title: describe(text => text) }, icon('mail'), withoutAddresses)
 }
 
-export const matchLines = (match?: SearchMatch): Child[] => [
-  match?.passage && passageLine(match),
-  match?.message && messageLine(match.message),
-]
-
-export const coverageText = ({ contents, pending, unreadable }: SearchCoverage) =>
-  [
-    !contents && t('drive.search.no_contents'),
-    pending && t('drive.search.pending', { count: pending }),
-    unreadable && t('drive.search.unreadable', { count: unreadable }),
-  ]
-    .filter(Boolean)
-    .join(' ')
-
-/** Creates a note that stays hidden unless the file's text is not searchable. */
-export function searchabilityNote(file: Entry) {
+/** Says why a file's text is not searchable, or returns an empty string. */
+function reasonFor(state: string) {
   const reasons: Record<string, string> = {
     pending: t('drive.search.state.pending'),
     partial: t('drive.search.state.partial'),
@@ -57,9 +43,38 @@ export function searchabilityNote(file: Entry) {
     no_converter: t('drive.search.state.no_converter'),
     unsupported: t('drive.search.state.unsupported'),
   }
+  return reasons[state] ?? ''
+}
+
+export const matchLines = (match?: SearchMatch): Child[] => [
+  match?.state ? element('p', { title: reasonFor(match.state) }, reasonFor(match.state)) : match?.passage && passageLine(match),
+  match?.message && messageLine(match.message),
+]
+
+const coverageText = ({ contents, pending, unreadable }: SearchCoverage) =>
+  [
+    !contents && t('drive.search.no_contents'),
+    pending && t('drive.search.pending', { count: pending }),
+    unreadable && t('drive.search.unreadable', { count: unreadable }),
+  ]
+    .filter(Boolean)
+    .join(' ')
+
+/** Counts the files that a search could not look into, with a link to their list. */
+export function coverageLine(coverage: SearchCoverage): (string | Node)[] {
+  const params = new URLSearchParams(location.search)
+  const text = coverageText(coverage)
+  if (!text) return []
+  if (!coverage.unreadable || params.has('unread')) return [text]
+  const href = `/drive/search${queryString({ unread: 1, kind: params.get('kind') ?? '' })}`
+  return [text, ' ', element('a', { href }, t('drive.search.show_unread'))]
+}
+
+/** Creates a note that stays hidden unless the file's text is not searchable. */
+export function searchabilityNote(file: Entry) {
   const note = element('p', { class: 'soft', hidden: true })
   get<Searchability>(`files/${file.id}/searchability`).then(
-    ({ state }) => Object.assign(note, { textContent: reasons[state] ?? '', hidden: !reasons[state] }),
+    ({ state }) => Object.assign(note, { textContent: reasonFor(state), hidden: !reasonFor(state) }),
     () => note.remove(), // the other sections report the error
   )
   return note

@@ -112,16 +112,25 @@ function viewActions(): Child[] {
   ]
 }
 
+const person = element('input', {
+  name: 'person',
+  enterkeyhint: 'search',
+  autocomplete: 'off',
+  'aria-label': t('drive.search.person'),
+  placeholder: t('drive.search.person'),
+})
+person.onchange = () => navigate(searchUrl({ person: person.value.trim() }), true)
+
 function searchDropdown(name: string, options: [string, string][]) {
   const control = dropdown(options, { name, 'aria-label': options[0]![1] })
   control.value = urlParam(name)
-  control.onchange = () => navigate(searchUrl({ [name]: control.value }), true)
+  control.onchange = () => navigate(searchUrl({ [name]: control.value, unread: urlParam('unread') }), true)
   return control
 }
 
 /** Returns the URL of the current search with some parameters replaced. */
 export function searchUrl(overrides: Record<string, string>) {
-  const params = { q: urlParam('q'), kind: urlParam('kind'), days: urlParam('days'), ...overrides }
+  const params = { q: urlParam('q'), kind: urlParam('kind'), days: urlParam('days'), person: urlParam('person'), ...overrides }
   return `/drive/search${queryString(params)}`
 }
 
@@ -140,13 +149,18 @@ function renderFilterControls() {
     )
   }
   if (mode !== 'search') return setChildren(filterControls, filter)
+  const isTyping = document.activeElement === person
   setChildren(
     filterControls,
     searchDropdown('kind', [
       ['', t('drive.search.type.any')],
       ['folder', t('drive.search.type.folders')],
       ['document', t('drive.search.type.documents')],
+      ['pdf', t('drive.search.type.pdf')],
       ['table', t('drive.search.type.spreadsheets')],
+      ['presentation', t('drive.search.type.presentations')],
+      ['mail', t('drive.search.type.mail')],
+      ['archive', t('drive.search.type.archives')],
       ['image', t('drive.search.type.images')],
       ['video', t('drive.search.type.videos')],
     ]),
@@ -156,7 +170,10 @@ function renderFilterControls() {
       ['30', t('drive.search.modified.days', { count: 30 })],
       ['365', t('drive.search.modified.days', { count: 365 })],
     ]),
+    person,
   )
+  person.value = urlParam('person')
+  if (isTyping) person.focus()
 }
 
 function moreMenu(anchor: HTMLElement) {

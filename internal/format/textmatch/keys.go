@@ -1,0 +1,82 @@
+package textmatch
+
+import (
+	"bytes"
+	"iter"
+	"strings"
+)
+
+// LineBreak marks the place in a word at which a document has hyphenated it.
+const LineBreak = "\u200b"
+
+const (
+	maxKey     = 64 // bytes of a word that count
+	joinedMark = 1  // ends the key of two words that are read as one
+)
+
+// A Key is a form under which a word of a document can be found.
+type Key struct {
+	Text     []byte // valid only until the next key
+	Position uint32 // the number of the word, from 0
+}
+
+// Keys yields each word of a text with its keys: the folded word, its spelling without umlauts, and after a hyphen the same
+// for both parts together. The positions of each key ascend.
+func Keys(text string) iter.Seq2[Word, []Key] {
+	return func(yield func(Word, []Key) bool) {
+		var keys []Key
+		var previous Word
+		var position uint32
+		for word := range Words(text) {
+			typed := text[word.Start:word.End]
+			keys = append(keys[:0], Key{truncate(word.Folded), position})
+			if other := spellOut(typed); other != "" {
+				keys = append(keys, Key{truncate([]byte(other)), position})
+			}
+			if gap := text[previous.End:word.Start]; position > 0 && (gap == "-" || gap == LineBreak) && !hasDigit(text[previous.Start:word.End]) {
+				for _, form := range formsOf(text[previous.Start:previous.End] + typed) {
+					keys = append(keys, Key{append(form, joinedMark), position - 1})
+				}
+			}
+			if !yield(word, keys) {
+				return
+			}
+			previous = word
+			position++
+		}
+	}
+}
+
+func truncate(word []byte) []byte { return word[:min(len(word), maxKey)] }
+
+func hasDigit(text string) bool { return strings.ContainsAny(text, "0123456789") }
+
+func formsOf(word string) [][]byte {
+	forms := [][]byte{truncate(foldWord(nil, word))}
+	if other := spellOut(word); other != "" {
+		forms = append(forms, truncate([]byte(other)))
+	}
+	return forms
+}
+
+// A Dictionary calls fn for each key from first up to but not including end, with its positions in ascending order.
+type Dictionary func(first, end []byte, fn func(key []byte, positions []uint32))
+
+// DictionaryOf returns the Dictionary and the words of a short text.
+func DictionaryOf(text string) (Dictionary, []Word) {
+	var words []Word
+	var all []Key
+	for word, keys := range Keys(text) {
+		words = append(words, Word{Start: word.Start, End: word.End})
+		for _, key := range keys {
+			all = append(all, Key{bytes.Clone(key.Text), key.Position})
+		}
+	}
+	return func(first, end []byte, fn func([]byte, []uint32)) {
+		for _, key := range all {
+			if bytes.Compare(key.Text, first) >= 0 && bytes.Compare(key.Text, end) < 0 {
+				fn(key.Text, []uint32{key.Position})
+			}
+		}
+	}, words
+}

@@ -1,0 +1,47 @@
+//go:build external
+
+package search_test
+
+import (
+	"encoding/base64"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/drive/search/searchtest"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+func TestScansAndBrokenWordsAreFoundOnEveryNode(t *testing.T) {
+	dir := t.TempDir()
+	must.OK(t, os.WriteFile(dir+"/1.pdf", []byte(searchtest.PDF("Delivery of scaffolding")), 0o600))
+	must.OK(t, os.WriteFile(dir+"/2.pdf", []byte(searchtest.PDF("Signed in Leeds")), 0o600))
+	scan := exec.CommandContext(t.Context(), "sh", "-ec",
+		`for n in 1 2; do pdftoppm -tiff -gray -singlefile $n.pdf $n; done; tiffcp -c zip 1.tif 2.tif scan.tif; tiff2pdf -z -o scan.pdf scan.tif`)
+	scan.Dir = dir
+	must.OK(t, scan.Run())
+	read := func(name string) []byte { return must.Value[[]byte](t)(os.ReadFile(dir + "/" + name)) }
+
+	berlin, paris, _ := nodetest.StartPair(t, nil)
+	ann := nodetest.NewEmployee(t, berlin, "ann")
+	ann.Save("", "a.tif", string(read("scan.tif")))
+	ann.Save("", "b.eml", "Content-Type: application/pdf\nContent-Transfer-Encoding: base64\n\n"+base64.StdEncoding.EncodeToString(read("scan.pdf")))
+	ann.Save("", "c.pdf", searchtest.PDF("We have received your pay-", "ment for the invoice RE-2026-", "0815 from Mrs Meyer-", "Landau."))
+	for _, n := range []*nodetest.Node{berlin, paris} {
+		for words, want := range map[string]string{"scaffolding leeds": "a.tif b.eml", `"your payment for" 0815 landau RE-2026-0815`: "c.pdf"} {
+			nodetest.Eventually(t, words, func() bool {
+				found, err := ann.On(n).Search(t.Context(), api.SearchRequest{Words: words, Content: true})
+				var names []string
+				for _, e := range found.Entries {
+					names = append(names, e.Name)
+				}
+				slices.Sort(names)
+				return err == nil && strings.Join(names, " ") == want && found.Coverage.Pending+found.Coverage.Unreadable == 0
+			})
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package extract
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"strings"
+	"testing"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+func wide(text string) string {
+	data, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(text)))
+	return string(data)
+}
+
+// compoundOf returns a compound file of version 4, in which each stream fills one sector. A name that ends with a slash is a
+// directory, and contains all later entries.
+func compoundOf(namesAndContents ...string) []byte {
+	const sector, none, endOfChain = 4096, 0xffffffff, 0xfffffffe
+	entries := append([]string{"Root Entry/", ""}, namesAndContents...)
+	file := make([]byte, (3+len(entries)/2)*sector)
+	put := func(at int, values ...uint32) { _, _ = binary.Encode(file[at:], binary.LittleEndian, values) }
+	copy(file, "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1")
+	put(24, 4<<16|0x3e, 12<<16|0xfffe, 6, 0, 1, 1, 1, 0, sector, endOfChain, 0, endOfChain, 0, 0)
+	put(sector, endOfChain, endOfChain)
+	for i := range len(entries) / 2 {
+		name, isDir := strings.CutSuffix(entries[2*i], "/")
+		at, next := 2*sector+128*i, uint32(i+1)
+		if 2*i+2 == len(entries) {
+			next = none
+		}
+		length := uint32(copy(file[at:], wide(name)) + 2)
+		put(at+64, 2<<16|length, none, next, none)
+		put(at+116, uint32(2+i), sector)
+		if isDir {
+			put(at+64, 1<<16|length, none, none, next)
+			put(at+116, endOfChain, 0)
+		}
+		put(sector+4*(2+i), endOfChain)
+		copy(file[(3+i)*sector:], entries[2*i+1])
+	}
+	return file
+}
+
+func mailWith(name string, attachment []byte) []byte {
+	return []byte("Subject: =?iso-8859-2?q?=A3=F3d=BC?=\nContent-Type: multipart/mixed; boundary=b\n\n--b\n" +
+		"Content-Type: text/plain; charset=koi8-r\n\n\xc4\xc1\n--b\nContent-Type: application/octet-stream; name=" + name +
+		"\nContent-Transfer-Encoding: base64\n\n" + base64.StdEncoding.EncodeToString(attachment) + "\n--b--\n")
+}
+
+func outlookMessage() []byte {
+	return compoundOf("__substg1.0_0037001F", wide("Order"), "__attach_version1.0_#00000000/", "", "__substg1.0_3701000D/", "",
+		"__substg1.0_1000001E", "M\xfcller", "__attach_version1.0_#00000000/", "",
+		"__substg1.0_3707001F", wide("a.txt"), "__substg1.0_37010102", "one"+strings.Repeat(" ", 4093))
+}
+
+func TestContainedFiles(t *testing.T) {
+	letter := zipOf(t, "a.docx", string(zipOf(t, "word/document.xml", "<t>one</t>")))
+	deep := zipOf(t, "a.txt", "one")
+	for range maxDepth {
+		deep = zipOf(t, "z.zip", string(deep))
+	}
+	locked := zipOf(t, "a.txt", "one")
+	locked[bytes.Index(locked, []byte("PK\x01\x02"))+8] |= 1
+	for _, c := range []struct {
+		name    string
+		data    []byte
+		text    string
+		outcome Outcome
+	}{
+		{"a.eml", mailWith("z.zip", letter), "Łódź да z.zip a.docx one", Complete},
+		{"saved.eml", []byte("\ufeffFrom a@example.org Mon\r\nSubject: one\r\n\r\ntwo"), "one two", Complete},
+		{"pdf.eml", mailWith("a.pdf", []byte("%PDF-")), "Łódź да a.pdf", AwaitsConverter},
+		{"header.eml", mailWith(strings.Repeat("a", 2*maxPartHeader), nil), "Łódź да", Partial},
+		{"locked.eml", []byte("Content-Type: application/pkcs7-mime\n\n"), "", Encrypted},
+		{"a.msg", outlookMessage(), "Order Müller a.txt one", Complete},
+		{"finder.zip", zipOf(t, "__MACOSX/._a.docx", "x", "a.jpg", "x"), "a.jpg", Complete},
+		{"damaged.zip", zipOf(t, "a.docx", "x", "b.txt", "two"), "a.docx b.txt two", Partial},
+		{"unsupported.zip", zipOf(t, "a.7z", "x"), "a.7z", Partial},
+		{"large.zip", zipOf(t, "a.txt", strings.Repeat("a", maxHeld+1), "b.txt", "two"), "a.txt b.txt two", Partial},
+		{"deep.zip", deep, "z.zip z.zip z.zip z.zip a.txt", Partial},
+		{"locked.zip", locked, "", Encrypted},
+		{"renamed.docx", compoundOf("WordDocument", ""), "", AwaitsConverter},
+	} {
+		if text, outcome := readInPass(t, Direct, c.name, c.data); text != c.text || outcome != c.outcome {
+			t.Errorf("%s: %.50q, outcome %d; want %q, %d", c.name, text, outcome, c.text, c.outcome)
+		}
+	}
+}
+
+func FuzzContainers(f *testing.F) {
+	f.Add(mailWith("a.zip", zipOf(f, "a.txt", "one")))
+	f.Add(outlookMessage())
+	f.Add([]byte("II*\x00\x08\x00\x00\x00/Contents (a\\101) /Contents <61> /ObjStm stream\nx\x9c"))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for _, name := range []string{"a.msg", "a.zip", "a.tif"} {
+			if text, _ := readInPass(t, Direct, name, data); !utf8.ValidString(text) {
+				t.Errorf("%s: %q", name, text)
+			}
+		}
+		commentsOf(t, string(data))
+	})
+}

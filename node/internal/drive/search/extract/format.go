@@ -1,0 +1,84 @@
+package extract
+
+import (
+	"path"
+	"strings"
+)
+
+// A Format says how a file is read. Nodes exchange its values.
+type Format uint8
+
+// The formats.
+const (
+	Unsupported Format = iota
+	Text
+	HTML
+	Office // Office Open XML and OpenDocument
+	PDF
+	LegacyWord
+	LegacyExcel
+	LegacyPowerPoint
+	Mail // MIME or Outlook
+	ZIP
+	TIFF
+)
+
+// fileTypes gives each known extension its format, and the kind by which a search can filter it.
+var fileTypes = []struct {
+	format           Format
+	kind, extensions string
+}{
+	{Text, "document", "txt text md markdown rst tex log json xml yaml yml ics vcf ini toml sql"},
+	{HTML, "document", "html htm xhtml"},
+	{Office, "document", "docx docm dotx odt ott odg"},
+	{PDF, "document", "pdf"},
+	{PDF, "pdf", "pdf"},
+	{LegacyWord, "document", "doc rtf"},
+	{Unsupported, "document", "pages epub"},
+	{Text, "table", "csv tsv"},
+	{Office, "table", "xlsx xlsm xltx ods ots"},
+	{LegacyExcel, "table", "xls"},
+	{Unsupported, "table", "numbers xlsb"},
+	{Office, "presentation", "pptx pptm ppsx potx odp otp"},
+	{LegacyPowerPoint, "presentation", "ppt pps"},
+	{Unsupported, "presentation", "key"},
+	{ZIP, "archive", "zip"},
+	{Unsupported, "archive", "tar gz tgz bz2 xz zst 7z rar"},
+	{Mail, "mail", "eml msg"},
+	{Unsupported, "mail", "mbox"},
+	{TIFF, "image", "tif tiff"},
+	{Unsupported, "image", "jpg jpeg png gif heic heif webp avif bmp svg raw cr2 nef dng psd xcf ai"},
+	{Unsupported, "video", "mp4 m4v mov avi mkv webm mpg mpeg wmv"},
+	{Unsupported, "audio", "mp3 m4a flac ogg oga opus wav aac wma"},
+}
+
+// documentFormats omits media.
+var documentFormats = func() map[string]Format {
+	formats := map[string]Format{}
+	for _, t := range fileTypes {
+		for extension := range strings.FieldsSeq(t.extensions) {
+			if t.format != Unsupported || t.kind != "image" && t.kind != "video" && t.kind != "audio" {
+				formats["."+extension] = t.format
+			}
+		}
+	}
+	return formats
+}()
+
+// FormatOf returns the format for a file name.
+func FormatOf(name string) Format { return documentFormats[strings.ToLower(path.Ext(name))] }
+
+// IsDocument reports whether a file is likely to contain text, even if its format is Unsupported.
+func IsDocument(name string) bool {
+	_, found := documentFormats[strings.ToLower(path.Ext(name))]
+	return found
+}
+
+// Kinds returns the extensions of each kind, in lower case and without a dot.
+func Kinds() map[string][]string {
+	kinds := map[string][]string{}
+	for _, t := range fileTypes {
+		kinds[t.kind] = append(kinds[t.kind], strings.Fields(t.extensions)...)
+	}
+	return kinds
+}

@@ -1,0 +1,76 @@
+package extract
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// A .msg file has a stream for each property, whose name ends with the property's ID and type ([MS-OXMSG]).
+const (
+	propertyStream = "__substg1.0_"
+
+	propSubject, propSenderName, propSenderAddress, propTo, propCc = "0037", "0C1A", "5D01", "0E04", "0E03"
+	propBody, propHTML, propRTF                                    = "1000", "1013", "1009"
+	propFileName, propShortFileName, propData                      = "3707", "3704", "3701"
+
+	typeUnicode, typeANSI, typeBinary, typeMessage = "001F", "001E", "0102", "000D"
+)
+
+// readOutlook reads the message in a directory of a .msg file.
+func (r *reader) readOutlook(ctx context.Context, c compoundFile, dir string) error {
+	for _, id := range []string{propSubject, propSenderName, propSenderAddress, propTo, propCc} {
+		if err := r.out.addField(r.textProperty(c, dir, id)); err != nil {
+			return err
+		}
+	}
+	body := r.textProperty(c, dir, propBody)
+	err := r.out.addField(body)
+	switch html := c[dir+propertyStream+propHTML+typeBinary]; {
+	case body != "":
+	case html != nil:
+		err = r.readMember(ctx, "", HTML, func() (io.Reader, error) { return html, nil })
+	case c[dir+propertyStream+propRTF+typeBinary] != nil:
+		r.skip(errUnsupported)
+	}
+
+	for n := 0; err == nil; n++ {
+		attachment := fmt.Sprintf("%s__attach_version1.0_#%08X", dir, n)
+		if c[attachment] == nil {
+			break
+		}
+		err = r.readOutlookAttachment(ctx, c, attachment+"/")
+	}
+	return err
+}
+
+func (r *reader) readOutlookAttachment(ctx context.Context, c compoundFile, dir string) error {
+	data := dir + propertyStream + propData
+	if c[data+typeMessage] != nil {
+		return r.descend(func() error { return r.readOutlook(ctx, c, data+typeMessage+"/") })
+	}
+	name := cmp.Or(r.textProperty(c, dir, propFileName), r.textProperty(c, dir, propShortFileName))
+	if c[data+typeBinary] == nil { // a link to a file
+		return r.out.addField(name)
+	}
+	return r.readMember(ctx, name, FormatOf(name), func() (io.Reader, error) { return c[data+typeBinary], nil })
+}
+
+func (r *reader) textProperty(c compoundFile, dir, id string) string {
+	wide := c[dir+propertyStream+id+typeUnicode]
+	stream := cmp.Or(wide, c[dir+propertyStream+id+typeANSI])
+	if stream == nil {
+		return ""
+	}
+	data, err := io.ReadAll(io.LimitReader(stream, maxSource))
+	r.skip(err)
+	encoding := "utf-16le"
+	if wide == nil {
+		data = bytes.TrimRight(data, "\x00")
+		encoding = charsetOf(data)
+	}
+	return strings.TrimRight(string(decode(data, encoding)), "\x00")
+}

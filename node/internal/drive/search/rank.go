@@ -1,0 +1,27 @@
+package search
+
+import (
+	"github.com/valise-mail/valise/internal/format/textmatch"
+	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+)
+
+// The points for a term, on the scale of textindex.Hit.Score. A word of the name counts most, and a match inside another word,
+// such as "lease" in "release", counts least.
+var (
+	pointsInName    = fitPoints{textmatch.WithinWord: 1, textmatch.StartOfWord: 12, textmatch.WholeWord: 16}
+	pointsInMessage = fitPoints{textmatch.StartOfWord: 6, textmatch.WholeWord: 8}
+)
+
+type fitPoints [textmatch.WholeWord + 1]int32
+
+// hitIn matches a folded name or message.
+func (m *matcher) hitIn(folded string, points fitPoints) (hit textindex.Hit) {
+	for i := range m.query {
+		term := &m.query[i]
+		if fit := term.FitIn(folded); fit == textmatch.WholeWord || fit != textmatch.NoFit && !term.IsExact {
+			hit.Terms |= 1 << i
+			hit.Score += points[fit]
+		}
+	}
+	return hit
+}
