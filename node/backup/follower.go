@@ -66,6 +66,7 @@ type Follower struct {
 // Follow calls fn with a Follower for cfg.Target. It also uses cfg.Cluster, Restored, Incarnation, CARSize and the scratch
 // directory, which must not be that of a run.
 func Follow(cfg Config, src ChangeSource, fn func(*Follower) error) error {
+	cfg.CARSize = cmp.Or(cfg.CARSize, 32<<20) // syncing a larger file would stall other writes to the disk
 	cfg.setDefaults(cfg.Target)
 	return withIndex(cfg.ScratchFS, cfg.Scratch, func(i *index) error {
 		w := &writer{cfg: cfg, src: src, index: i, target: cfg.Target, cars: carCache{target: cfg.Target}, isFollower: true}

@@ -85,6 +85,7 @@ func benchmarkWithBackup(b *testing.B, target string) {
 		return all
 	}
 	peak := len(sendEvery(0))
+	time.Sleep(30 * time.Second) // the target is still receiving the mail of the peak
 	latencies := sendEvery(2 * period / time.Duration(peak))
 	b.ReportMetric(float64(peak)/period.Seconds(), "peak-messages/s")
 	b.ReportMetric(latencies[len(latencies)/2].Seconds()*1000, "median-ms")
