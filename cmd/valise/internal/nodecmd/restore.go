@@ -248,12 +248,12 @@ func (b *headerBuffer) messageID() string {
 }
 
 func (c *call) printRestoreReminders() {
-	fmt.Fprintln(c.Stdout, "Links from after the backup are lost. Senders are notified only about those recorded in the journal.")
+	fmt.Fprintln(c.Stdout, "If any links were sent after the backup, they are lost. Senders are notified only about those recorded in the journal.")
 	fmt.Fprintln(c.Stdout, "All users must log in again. The nodes of the old cluster must not be started again.")
 	fmt.Fprintln(c.Stdout, "Only mail rules and scanner settings were restored to valise.toml.")
 	fmt.Fprintln(c.Stdout, "Mail filters, connectors, scheduled backups and the revocation journal are off.")
 	fmt.Fprintln(c.Stdout, "SCIM needs a new token, and slimming needs its master login and schedule again, if you use them.")
-	fmt.Fprintln(c.Stdout, "Set dir and journal under [backup], and your other settings, before you start it.")
+	fmt.Fprintln(c.Stdout, "Before you start the node, copy [listen], [tls], [backup] and your other settings from the old valise.toml.")
 	fmt.Fprintln(c.Stdout, "\nIf this is only a drill, do not start this node: delete its directory, and restore with --trial.")
 }
 

@@ -57,7 +57,7 @@ func (s State) backupChanges() apitypes.Finding {
 	const why = "if all nodes were lost, the mail and files of that time would be lost too. Slimming waits for the backup"
 	switch {
 	case changes.Lag <= backups.MaxLag:
-		return subj.good("the backup has everything but the last %s at most", backups.MaxLag)
+		return subj.good("the backup is at most %s behind", backups.MaxLag)
 	case failure != nil:
 		return subj.finding(apitypes.Warning, behind+": "+failure.Error(), why,
 			cmp.Or(errhint.Of(failure), "make the backup target writable; the node then catches up"))

@@ -60,15 +60,18 @@ func (s State) rollbackReplay() []apitypes.Finding {
 	}
 
 	problem := "its revocation journal has not been replayed yet"
-	fix := fmt.Sprintf(`run "valise links open --revocations %s" on node %s`, shelltext.Argument(r.Journal), r.Node)
+	fix := fmt.Sprintf(`run "valise links open --revocations %s"`, shelltext.Argument(r.Journal))
+	if len(s.Members) != 1 {
+		fix += " on node " + r.Node
+	}
 	switch {
 	case r.Damaged:
 		problem = "the revocation journal is damaged"
 		fix += " to apply its readable part, or pass another copy of the journal"
 	case r.Waiting:
 		problem = fmt.Sprintf("permanently deleted files, versions or accounts are back (%d)", r.Deletions)
-		fix += ` to delete them again, or "valise links open --revocations-lost" to return them to their owners, ` +
-			`without their links`
+		fix += ` to delete the data that came back, or "valise links open --revocations-lost" to return it to its owners, ` +
+			`without its links`
 		fix = s.rollbackRemedy(fix)
 	}
 	return []apitypes.Finding{subj.finding(apitypes.Failure, "the cluster was rolled back to a snapshot, and "+problem,
@@ -82,14 +85,18 @@ func (s State) rollbackRemedy(otherwise string) string {
 		return otherwise
 	}
 	target := shelltext.Argument(saved.Target)
+	discarded := "the files and links created"
+	if s.Restored.AwaitsJournal() { // no journal is written meanwhile
+		discarded = "all changes, including revocations,"
+	}
 	var first string
 	if saved.IsManual { // its journal lacks the revocations since the rollback
 		first = fmt.Sprintf(`run "valise backup %s", `, target)
 	}
-	return fmt.Sprintf(`to get back the links and files until %s, %sstop this node, run "valise backup restore --from %s --at %d `+
+	return fmt.Sprintf(`to get back the links and files as of %s, %sstop this node, run "valise backup restore --from %s --at %d `+
 		`--keys KEYS_FILE --revocations-from-backup --org %s --site %s --dir NEW_DIRECTORY", and follow the steps that it prints. `+
-		"Do it soon, because it gives up the work since the rollback. If you keep the snapshot instead, "+
+		"Do it soon, because it discards %s since the rollback. If you keep the snapshot instead, "+
 		"senders are told about their lost links after a day; %s",
 		saved.At.UTC().Format(time.RFC3339), first, target, saved.Generation,
-		shelltext.Argument(s.Organisation), shelltext.Argument(s.Site), otherwise)
+		shelltext.Argument(s.Organisation), shelltext.Argument(s.Site), discarded, otherwise)
 }
