@@ -39,6 +39,8 @@ type Status struct {
 	Age time.Duration
 	// SyncTime is how long recent log syncs took, or 0 if there were too few.
 	SyncTime time.Duration
+	// RecoveredAt is the time of the last recovery, or zero if there was none or its time is unknown.
+	RecoveredAt time.Time
 	// Diverged names the servers whose logs contradict this one after a rollback. The value is true if the server is
 	// known to be the one that lost history.
 	Diverged map[peer.ID]bool
@@ -61,7 +63,11 @@ func (db *DB) Status() Status {
 		Entries: db.machine.entries.Load(),
 	}
 	s.Format = db.machine.activeFormat().Format
-	s.Recovery = db.generation.current().Number
+	generation := db.generation.current()
+	s.Recovery = generation.Number
+	if generation.At > 0 {
+		s.RecoveredAt = time.UnixMilli(generation.At)
+	}
 	if id, err := db.leaderID(); err == nil {
 		s.Leader = id
 	}

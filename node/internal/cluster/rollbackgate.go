@@ -235,7 +235,7 @@ func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
 		}
 		n := nodeComparison{name: m.Name, isWriter: slices.Contains(writers.All, m.Name), state: ComparisonPending}
 		_, hasDiverged := ledger.Diverged[m.ID]
-		n.isManual = mustJoinAgain(ledger, m.ID) || slices.Contains(writers.Manual, m.Name)
+		n.isManual = mustJoinAgain(ledger, m) || slices.Contains(writers.Manual, m.Name)
 		if report, ok := c.Contacts.reportSince(m.ID, g.began); ok && c.Reaches(m.ID) && !hasDiverged {
 			n.state = cmp.Or(report.Comparison, ComparisonDone)
 			n.index = report.ComparisonIndex
@@ -251,10 +251,11 @@ func (c *Cluster) UpdateRollbackGate(g *RollbackGate, writers BackupWriters) {
 
 // mustJoinAgain reports whether a divergence or a recovery has excluded a member. Waiting for it would leave no node that
 // serves links.
-func mustJoinAgain(ledger replication.Status, id peer.ID) bool {
-	_, hasDiverged := ledger.Diverged[id]
-	isServer := slices.ContainsFunc(ledger.Servers, func(s replication.ServerStatus) bool { return s.ID == id })
-	return hasDiverged || ledger.Recovery > 0 && len(ledger.Servers) > 0 && !isServer
+func mustJoinAgain(ledger replication.Status, m Member) bool {
+	_, hasDiverged := ledger.Diverged[m.ID]
+	// The recovered node is older than the recovery too, but the others never vote again.
+	isVoter := slices.ContainsFunc(ledger.Servers, func(s replication.ServerStatus) bool { return s.ID == m.ID && s.Voter })
+	return hasDiverged || m.Joined.Before(ledger.RecoveredAt) && !isVoter
 }
 
 func (c *Contacts) reportSince(id peer.ID, since time.Time) (Report, bool) {

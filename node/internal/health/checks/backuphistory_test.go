@@ -50,7 +50,7 @@ func TestContinuousBackupWarnsOnceItIsFarBehindOrFails(t *testing.T) {
 	t.Parallel()
 	full := errors.New("no space left")
 	for want, changes := range map[string]backups.ChangesStatus{
-		apitypes.Good + " the backup has everything":                     {Lag: 20 * time.Second, Failure: full},
+		apitypes.Good + " the backup is at most 30s behind":              {Lag: 20 * time.Second, Failure: full},
 		apitypes.Good + " the backup is 1m0s behind, and is catching up": {Lag: time.Minute},
 		apitypes.Warning + " the backup is 1m0s behind: no space left":   {Lag: time.Minute, Failure: full},
 		apitypes.Warning + " the backup is 1h0m0s behind":                {Lag: time.Hour},
