@@ -79,9 +79,10 @@ func TestReplicasFollowSuggestedCapacities(t *testing.T) {
 	cluster, ctx, small := startWithSmallDisk(t, &available)
 	roots := putSmallFiles(t, ctx, cluster, "ann@example.org", 80)
 	waitForCapacityFinding(t, ctx, cluster, "but get equal shares")
-	if n := countHeldBy(t, cluster, small, roots); n < 10 {
-		t.Fatalf("the small node has only %d files before any capacity is set", n)
-	}
+	// The files may have been stored before the placement table included the last node.
+	must.OK(t, cluster.Wait(ctx, "the small node to get its share", func() (bool, error) {
+		return countHeldBy(t, cluster, small, roots) >= 10, nil
+	}))
 
 	admin := cluster.Node(1).Admin()
 	must.OK(t, admin.(api.CapacityAdmin).SetCapacity(ctx, api.CapacityRequest{All: true, Auto: true}))
