@@ -8,9 +8,12 @@ import (
 )
 
 func finds(query, text string) bool {
-	q := Parse(query).WithoutSymbols()
+	q := Parse(query)
 	dictionary, _ := DictionaryOf(text)
 	found := make([]bool, len(q))
+	for i, term := range q {
+		found[i] = len(term.Words) == 0
+	}
 	for _, p := range q.Patterns() {
 		for i := p.First; i <= p.Last && len(p.Find(dictionary)) > 0; i++ {
 			found[i] = true

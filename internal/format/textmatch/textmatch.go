@@ -48,14 +48,6 @@ func Parse(text string) (q Query) {
 	return q
 }
 
-// WithoutSymbols drops the terms without a word, such as "&", unless there are no others. An index has only words.
-func (q Query) WithoutSymbols() Query {
-	if words := slices.DeleteFunc(slices.Clone(q), func(t Term) bool { return len(t.Words) == 0 }); len(words) > 0 {
-		return words
-	}
-	return q
-}
-
 // Matches reports whether each term is in one of the fields.
 func (q Query) Matches(fields ...string) bool {
 	return len(q) == 0 || q.MatchesFolded(FoldAll(fields...))

@@ -84,10 +84,10 @@ func TestContentSearchFollowsTheDrive(t *testing.T) {
 	folder := ann.Apply(api.DriveStep{Make: "Folder"})
 	lease := ann.Save(folder.ID, "Lease.txt", "Invoice RE-2026-0815 for Müller: 本合同生效")
 	ann.Save("", "Müller.bin", "invoice")
-	for _, words := range []string{"0815", "leas MULLER", `"for muller"`, "合同", "效", "ＲＥ-2026"} {
+	for _, words := range []string{"0815", "invoice & muller", "leas MULLER", `"for muller"`, "合同", "效", "ＲＥ-2026"} {
 		wantFound(t, ann.Client, words, "Lease.txt")
 	}
-	for _, words := range []string{"0815 absent", `"muller for"`, "同合"} {
+	for _, words := range []string{"0815 absent", "lease (", `"muller for"`, "同合"} {
 		wantFound(t, ann.Client, words)
 	}
 	best := must.Value[api.SearchResult](t)(ann.Search(t.Context(), api.SearchRequest{Words: "muller", Content: true, Limit: 1}))

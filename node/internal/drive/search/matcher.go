@@ -148,6 +148,11 @@ func (m *matcher) hitInText(it *item) (textindex.Hit, string) {
 		return textindex.Hit{}, stateSearchable
 	}
 	hit, outcome := m.text.Match(it.document)
+	for i := 0; i < len(m.query) && hit.Terms != 0; i++ {
+		if len(m.query[i].Words) == 0 { // the index has no symbols, so the text may contain this one
+			hit.Terms |= 1 << i
+		}
+	}
 	return hit, stateOf(it.format, outcome)
 }
 

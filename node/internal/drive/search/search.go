@@ -70,7 +70,7 @@ type Space struct {
 
 // Search returns the best matches, and among equal ones the newest first.
 func (s *Service) Search(ctx context.Context, r Request) (result apitypes.SearchResult, err error) {
-	query := textmatch.Parse(r.Words[:min(len(r.Words), maxQueryLength)]).WithoutSymbols()
+	query := textmatch.Parse(r.Words[:min(len(r.Words), maxQueryLength)])
 	if max(len(r.Words), len(r.Person)) > maxQueryLength || len(query) > textindex.MaxTerms {
 		return result, errkind.Invalidf("a search can have up to %d words or phrases, and %d bytes", textindex.MaxTerms, maxQueryLength)
 	}
