@@ -1,6 +1,7 @@
 package textmatch
 
 import (
+	"bytes"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -18,7 +19,31 @@ const (
 )
 
 // FitIn returns the best fit in a result of Fold or FoldAll.
-func (t *Term) FitIn(folded string) Fit { return max(fit(folded, t.Text), fit(folded, t.spelledOut)) }
+func (t *Term) FitIn(folded string) Fit {
+	best := max(fit(folded, t.Text), fit(folded, t.spelledOut))
+	if best != NoFit || t.digits == "" || !containsDigits(folded, t.digits) {
+		return best
+	}
+	dictionary, _ := DictionaryOf(folded) // the text may have the same number with another grouping
+	for _, span := range t.number.Find(dictionary) {
+		if !span.IsPartial {
+			return WholeWord
+		}
+		best = StartOfWord
+	}
+	return best
+}
+
+// containsDigits reports whether a text has a sequence of digits, with anything but other digits in between.
+func containsDigits(text, digits string) bool {
+	own := make([]byte, 0, 64)
+	for _, c := range []byte(text) {
+		if isDigit(rune(c)) {
+			own = append(own, c)
+		}
+	}
+	return bytes.Contains(own, []byte(digits))
+}
 
 func fit(text, term string) (best Fit) {
 	for at := 0; term != "" && best < WholeWord; at++ {

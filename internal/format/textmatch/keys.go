@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"strings"
+	"unicode"
 )
 
 // LineBreak marks the place in a word at which a document has hyphenated it.
@@ -33,7 +34,7 @@ func Keys(text string) iter.Seq2[Word, []Key] {
 			if other := spellOut(typed); other != "" {
 				keys = append(keys, Key{truncate([]byte(other)), position})
 			}
-			if gap := text[previous.End:word.Start]; position > 0 && (gap == "-" || gap == LineBreak) && !hasDigit(text[previous.Start:word.End]) {
+			if position > 0 && mayBeBroken(text, previous, word) {
 				for _, form := range formsOf(text[previous.Start:previous.End] + typed) {
 					keys = append(keys, Key{append(form, joinedMark), position - 1})
 				}
@@ -49,7 +50,14 @@ func Keys(text string) iter.Seq2[Word, []Key] {
 
 func truncate(word []byte) []byte { return word[:min(len(word), maxKey)] }
 
-func hasDigit(text string) bool { return strings.ContainsAny(text, "0123456789") }
+// mayBeBroken reports whether two words of a text may be the parts of one. Numbers are joined by the query instead.
+func mayBeBroken(text string, first, second Word) bool {
+	switch strings.TrimSuffix(text[first.End:second.Start], " ") {
+	case "-", "\u2010", "\u2011", LineBreak:
+		return !strings.ContainsFunc(text[first.Start:second.End], unicode.IsDigit)
+	}
+	return false
+}
 
 func formsOf(word string) [][]byte {
 	forms := [][]byte{truncate(foldWord(nil, word))}

@@ -3,6 +3,7 @@ package textmatch
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -29,27 +30,28 @@ type Span struct {
 	IsPartial  bool // the last word is longer than the one that was typed
 }
 
-// Patterns returns one Pattern for each term that has words, in order, and then one for each number that was typed with spaces.
+// Patterns returns one Pattern for each term that has words, in order, and then those for numbers that were typed with
+// spaces.
 func (q Query) Patterns() (patterns []Pattern) {
-	add := func(first, last int, typed string) {
-		if steps := stepsOf(typed); len(steps) > 0 {
-			isLong := utf8.RuneCount(steps[len(steps)-1].forms[0]) >= minPrefix
-			patterns = append(patterns, Pattern{first, last, steps, isLong && !q[last].IsExact})
-		}
-	}
 	for i, term := range q {
-		add(i, i, term.typed)
+		if len(term.Words) > 0 {
+			patterns = append(patterns, q.patternOf(i, i))
+		}
 	}
-	for first, last := 0, 0; first < len(q); first = last + 1 {
-		typed := q[first].typed
-		for last = first; hasDigit(q[first].Text) && last+1 < len(q) && continuesNumber(q[last].Text, q[last+1].Text); last++ {
-			typed += " " + q[last+1].typed
-		}
-		if last > first {
-			add(first, last, typed)
-		}
+	for _, terms := range q.spacedNumbers() {
+		patterns = append(patterns, q.patternOf(terms[0], terms[1]))
 	}
 	return patterns
+}
+
+func (q Query) patternOf(first, last int) Pattern {
+	var typed []string
+	for _, term := range q[first : last+1] {
+		typed = append(typed, term.typed)
+	}
+	steps := stepsOf(strings.Join(typed, " "))
+	isLong := len(steps) > 0 && utf8.RuneCount(steps[len(steps)-1].forms[0]) >= minPrefix
+	return Pattern{First: first, Last: last, steps: steps, isPrefix: isLong && !q[last].IsExact}
 }
 
 // Find returns the matches, ordered by their end.

@@ -3,7 +3,6 @@
 package textmatch
 
 import (
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -19,6 +18,26 @@ type Term struct {
 	IsExact bool     // it was quoted
 
 	typed, spelledOut string
+
+	// Both are set if there are enough digits to be grouped.
+	digits string
+	number Pattern
+}
+
+// appendTerm ignores a term that consists only of marks or spaces.
+func (q Query) appendTerm(typed string, isExact bool) Query {
+	term := Term{Text: Fold(typed), IsExact: isExact, typed: typed, spelledOut: spellOut(typed)}
+	if term.Text == "" {
+		return q
+	}
+	for word := range Words(typed) {
+		term.Words = append(term.Words, string(word.Folded))
+	}
+	if digits := digitsOf(term.Text); len(digits) >= minGroupedDigits {
+		term.digits = digits
+		term.number = Query{term}.patternOf(0, 0)
+	}
+	return append(q, term)
 }
 
 // A Query is a list of terms. An empty one matches everything.
@@ -36,14 +55,16 @@ func Parse(text string) (q Query) {
 			terms = strings.Fields(strings.ReplaceAll(part, "*", " "))
 		}
 		for _, typed := range terms {
-			term := Term{Text: Fold(typed), IsExact: i%2 == 1, typed: typed, spelledOut: spellOut(typed)}
-			for word := range Words(typed) {
-				term.Words = append(term.Words, string(word.Folded))
-			}
-			if term.Text != "" {
-				q = append(q, term)
-			}
+			q = q.appendTerm(typed, i%2 == 1)
 		}
+	}
+	return q
+}
+
+// ParseLiteral is like Parse, but gives quotes and asterisks no meaning.
+func ParseLiteral(text string) (q Query) {
+	for typed := range strings.FieldsSeq(text) {
+		q = q.appendTerm(typed, false)
 	}
 	return q
 }
@@ -55,14 +76,20 @@ func (q Query) Matches(fields ...string) bool {
 
 // MatchesFolded is like Matches, for a result of Fold or FoldAll.
 func (q Query) MatchesFolded(folded string) bool {
-	return !slices.ContainsFunc(q, func(t Term) bool { return t.FitIn(folded) == NoFit })
+	for i := range q {
+		if q[i].FitIn(folded) == NoFit {
+			return false
+		}
+	}
+	return true
 }
 
 // FoldAll folds and joins fields, so that no phrase spans two of them. A field with umlauts is added in both spellings.
 func FoldAll(fields ...string) string {
-	folded := make([]string, len(fields))
-	for i, field := range fields {
-		folded[i] = Fold(field)
+	var buffer [8]string // keeps the common case off the heap
+	folded := buffer[:0]
+	for _, field := range fields {
+		folded = append(folded, Fold(field))
 		if other := spellOut(field); other != "" {
 			folded = append(folded, other)
 		}
@@ -76,7 +103,23 @@ func Fold(text string) string {
 		text = norm.NFC.String(strings.Map(plainRune, cases.Fold().String(norm.NFKD.String(text))))
 		text = strings.ReplaceAll(strings.ReplaceAll(text, "œ", "oe"), "æ", "ae")
 	}
-	return strings.Join(strings.Fields(strings.ToLower(text)), " ")
+	text = strings.ToLower(text)
+	if hasPlainSpacing(text) {
+		return text
+	}
+	return strings.Join(strings.Fields(text), " ")
+}
+
+// hasPlainSpacing is true for most names, which Fold then need not copy.
+func hasPlainSpacing(text string) bool {
+	previous := ' '
+	for _, r := range text {
+		if unicode.IsSpace(r) && (r != ' ' || previous == ' ') {
+			return false
+		}
+		previous = r
+	}
+	return previous != ' '
 }
 
 func isASCII(text string) bool {
@@ -102,6 +145,9 @@ func plainRune(r rune) rune {
 	isVowelMark := r >= 0x591 && r <= 0x6ed && unicode.IsMark(r) // Hebrew or Arabic, including the hamza on a letter
 	if (r >= '\u0300' && r <= '\u036f') || isVowelMark || r == tatweel || unicode.In(r, unicode.Cf, unicode.Variation_Selector) {
 		return -1
+	}
+	if r >= '٠' && r <= '٩' || r >= '۰' && r <= '۹' { // Arabic and Persian digits
+		return '0' + r&0xf
 	}
 	if plain, ok := plainForms[r]; ok {
 		return plain

@@ -19,6 +19,18 @@ func TestMatches(t *testing.T) {
 	}
 }
 
+func TestGroupingDoesNotMatterInNames(t *testing.T) {
+	const name = "Invoice 1.234,56 DE89 3704 0044 0532 0130 00, 9876.50 on 2026-03-05.pdf"
+	for query, want := range map[string]bool{
+		"1234,56": true, "1,234.56": true, "DE89370400440532013000": true, "9.876,50": true, "20260305": true,
+		"123456": false, "60": false, "2603": false, "DE89370400440532013001": false,
+	} {
+		if got := Parse(query).Matches(name); got != want {
+			t.Errorf("%q: got %v", query, got)
+		}
+	}
+}
+
 func TestWords(t *testing.T) {
 	got := Parse("\"RE-２０２６/0815: l’E\u0301té Miet\u00advertrag PDF⽂件，ｶﾞｽ Valise™\"")[0].Words
 	if want := strings.Fields("re 2026 0815 l ete mietvertrag pdf 文 件 ガ ス valise"); !slices.Equal(got, want) {

@@ -106,8 +106,17 @@ func TestContentSearchFollowsTheDrive(t *testing.T) {
 		ann.Apply(api.DriveStep{Undelete: id})
 		wantFound(t, ann.Client, "cancelled", "Lease.txt")
 	}
-	_, err := ann.Search(t.Context(), api.SearchRequest{Words: strings.Repeat("a ", 33), Content: true})
-	nodetest.WantEqual(t, "status of a long query", driveapi.Status(err), http.StatusUnprocessableEntity)
+}
+
+func TestLongCopiedTextFindsItsDocument(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	for name, sentence := range map[string]string{"en.txt": "The tenant pays monthly. ", "ru.txt": "Арендатор платит. ", "zh.txt": "本合同生效，"} {
+		paragraph := strings.Repeat(sentence, 60)
+		ann.Save("", name, paragraph)
+		wantFound(t, ann.Client, paragraph, name)
+		wantFound(t, ann.Client, `"`+paragraph+`"`, name)
+	}
 }
 
 func TestContentSearchRevealsOnlyWhatTheCallerCanRead(t *testing.T) {

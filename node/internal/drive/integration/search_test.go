@@ -104,3 +104,20 @@ func TestSearchIgnoresAccents(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchByNameIgnoresSpellingAndGrouping(t *testing.T) {
+	t.Parallel()
+	d, _ := nodetest.AddUser(t, nodetest.New(t), "ann")
+	names := map[string]string{
+		"Mueller": "Müller.txt", "Schröder": "Schroeder.txt", "ايجار": "إيجار.txt", "שלום": "שָׁלוֹם.txt", "1234,56": "1.234,56.txt",
+	}
+	for _, name := range names {
+		nodetest.StoreText(t, d, "", name, "", name)
+	}
+	for typed, name := range names {
+		found := must.Value[api.SearchResult](t)(d.Search(t.Context(), api.SearchRequest{Words: typed, Kind: "document"}))
+		if len(found.Entries) != 1 || found.Entries[0].Name != name {
+			t.Errorf("%q finds %+v, want %s", typed, found.Entries, name)
+		}
+	}
+}

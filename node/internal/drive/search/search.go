@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
@@ -16,7 +15,7 @@ import (
 )
 
 const (
-	maxQueryLength = 500 // bytes
+	maxQueryLength = 1000 // bytes
 	maxConcurrent  = 4
 )
 
@@ -70,10 +69,7 @@ type Space struct {
 
 // Search returns the best matches, and among equal ones the newest first.
 func (s *Service) Search(ctx context.Context, r Request) (result apitypes.SearchResult, err error) {
-	query := textmatch.Parse(r.Words[:min(len(r.Words), maxQueryLength)])
-	if max(len(r.Words), len(r.Person)) > maxQueryLength || len(query) > textindex.MaxTerms {
-		return result, errkind.Invalidf("a search can have up to %d words or phrases, and %d bytes", textindex.MaxTerms, maxQueryLength)
-	}
+	query := parseStart(r.Words)
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
@@ -84,7 +80,7 @@ func (s *Service) Search(ctx context.Context, r Request) (result apitypes.Search
 	r.Contents = r.Contents && s.Indexer.IsEnabled()
 	log := s.grants.current()
 	err = s.Indexer.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		m := matcher{Request: r, service: s, tx: tx, query: query, person: textmatch.Parse(r.Person), text: s.Indexer.Index.Lookup(query)}
+		m := matcher{Request: r, service: s, tx: tx, query: query, person: parseStart(r.Person), text: s.Indexer.Index.Lookup(query)}
 		if r.Mail != "" {
 			if m.mail, err = s.mailOf(ctx, tx, r.Mail, log); err != nil {
 				return err
@@ -94,4 +90,20 @@ func (s *Service) Search(ctx context.Context, r Request) (result apitypes.Search
 		return err
 	})
 	return result, err
+}
+
+// parseStart parses as much of a search as the limits allow, so that a pasted paragraph still finds its document.
+func parseStart(words string) textmatch.Query {
+	if len(words) > maxQueryLength {
+		end := maxQueryLength // for a single endless word
+		for word := range textmatch.Words(words) {
+			if word.End > maxQueryLength {
+				break
+			}
+			end = word.End
+		}
+		words = words[:end]
+	}
+	query := textmatch.Parse(words)
+	return query[:min(len(query), textindex.MaxTerms)]
 }

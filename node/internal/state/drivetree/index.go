@@ -6,11 +6,13 @@ import (
 	"maps"
 	"slices"
 	"sort"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -41,7 +43,8 @@ type driveIndex struct {
 // A segment summarises the entries in a key range. It may still include the names of removed entries.
 type segment struct {
 	span
-	names          []byte    // normalised names, each followed by NUL; nil if the segment is stale
+	isCurrent      bool      // false if the segment is stale, and the other fields must not be used
+	names          string    // folded names, each followed by NUL
 	oldest, newest time.Time // the range of the entries' modification times
 	hasFolders     bool
 }
@@ -118,7 +121,7 @@ func (d *driveIndex) invalidate(tx authz.Reader, drive authz.AccountID, logIndex
 	for _, c := range changes {
 		key := entryKey(drive, c.Parent, filename.Fold(c.Name))
 		i := sort.Search(len(d.segments), func(i int) bool { return bytes.Compare(d.segments[i].to, key) > 0 })
-		d.segments[i].names = nil
+		d.segments[i].isCurrent = false
 	}
 }
 
@@ -132,7 +135,7 @@ func (d *driveIndex) refresh(tx authz.Reader, drive authz.AccountID) (size int) 
 			refreshed.add(segment{span: remainder})
 			break
 		}
-		if old.names == nil {
+		if !old.isCurrent {
 			refreshed.read(tx, drive, old.span)
 		} else {
 			refreshed.add(old)
@@ -150,50 +153,52 @@ type segmentList struct {
 
 func (l *segmentList) add(s segment) {
 	l.segments = append(l.segments, s)
-	l.size += cap(s.names) + cap(s.from) + segmentOverhead
+	l.size += len(s.names) + cap(s.from) + segmentOverhead
 }
 
 // read scans a key range and adds it as segments of up to segmentEntries entries.
 func (l *segmentList) read(tx authz.Reader, drive authz.AccountID, keys span) {
 	prefix := drivePrefix(entryKeys, drive)
-	current := segment{span: keys, names: []byte{}}
+	current := segment{span: keys, isCurrent: true}
+	var names []byte
 	entries := 0
 	for key, data := range tx.Scan(keys.from, keys.to) {
 		if entries == segmentEntries { // end the segment at this key, and reuse its buffer for the next one
-			buffer := current.names
 			current.to = bytes.Clone(key)
-			current.names = bytes.Clone(buffer)
+			current.names = string(names)
 			l.add(current)
-			current = segment{span: span{from: current.to, to: keys.to}, names: buffer[:0]}
+			current = segment{span: span{from: current.to, to: keys.to}, isCurrent: true}
+			names = names[:0]
 			entries = 0
 		}
 
 		var rec record
 		// A decoding error only leaves the segment stale. The search hits the same error and reports it.
 		if l.size >= maxIndexBytes || replication.Unmarshal(data, &rec) != nil {
-			current.names = nil
+			current.isCurrent = false
 			break
 		}
 		_, name, _ := bytes.Cut(key[len(prefix):], []byte{0}) // skip the parent's id
-		current.add(unaccented(name), &rec)
+		names = append(append(names, textmatch.FoldAll(string(name))...), 0)
+		current.add(&rec, entries == 0)
 		entries++
 	}
+	current.names = string(names)
 	l.add(current)
 }
 
-func (s *segment) add(name []byte, r *record) {
-	if len(s.names) == 0 || r.Changed.Before(s.oldest) {
+func (s *segment) add(r *record, isFirst bool) {
+	if isFirst || r.Changed.Before(s.oldest) {
 		s.oldest = r.Changed
 	}
 	if r.Changed.After(s.newest) {
 		s.newest = r.Changed
 	}
-	s.names = append(append(s.names, name...), 0)
 	s.hasFolders = s.hasFolders || r.Folder
 }
 
 func (s *segment) mayMatch(q *Query) bool {
-	if s.names == nil {
+	if !s.isCurrent {
 		return true
 	}
 	if q.Folders && !s.hasFolders {
@@ -202,7 +207,7 @@ func (s *segment) mayMatch(q *Query) bool {
 	if !q.overlaps(s.oldest, s.newest) || !q.Words.allIn(s.names) {
 		return false
 	}
-	for name := range bytes.SplitSeq(s.names, []byte{0}) {
+	for name := range strings.SplitSeq(s.names, "\x00") {
 		if q.matchesName(name) {
 			return true
 		}

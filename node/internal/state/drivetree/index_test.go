@@ -104,7 +104,7 @@ func TestIndexMatchesFullScan(t *testing.T) {
 			{Words: ParseWords(fmt.Sprint("ROUND", round))},
 			{Since: actor.At},
 			{Folders: true},
-			{Words: Words{"77"}, Extensions: map[string]bool{"png": true}, Until: noon},
+			{Words: ParseWords("77"), Extensions: map[string]bool{"png": true}, Until: noon},
 		}
 		for _, query := range queries {
 			want := collectIDs(t, Search(ledger, ann, query))

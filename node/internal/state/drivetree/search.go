@@ -6,66 +6,37 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/text/unicode/norm"
-
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/replication"
 )
 
-// Words are search terms that a name must all contain, ignoring order, case and accents. An empty list matches every
-// name.
-type Words []string
+// Words are search terms that a name must all contain. An empty list matches every name.
+type Words textmatch.Query
 
-// ParseWords splits and normalises a search string.
-func ParseWords(text string) (w Words) {
-	for _, word := range strings.Fields(text) {
-		w = append(w, string(unaccented([]byte(filename.Fold(word)))))
-	}
-	return w
-}
-
-// unaccented removes the accents from Latin, Greek and Cyrillic letters.
-func unaccented(name []byte) []byte {
-	if norm.NFD.QuickSpan(name) == len(name) {
-		return name
-	}
-	dropAccent := func(r rune) rune {
-		if r >= '\u0300' && r <= '\u036f' { // combining diacritical marks
-			return -1
-		}
-		return r
-	}
-	decomposed := norm.NFD.Bytes(name)
-	return norm.NFC.Bytes(bytes.Map(dropAccent, decomposed))
-}
+// ParseWords splits a search string.
+func ParseWords(text string) Words { return Words(textmatch.ParseLiteral(text)) }
 
 // NotIn returns the words that text does not contain.
 func (w Words) NotIn(text string) (missing Words) {
-	folded := unaccented([]byte(filename.Fold(text)))
+	folded := textmatch.FoldAll(text)
 	for _, word := range w {
-		if !bytes.Contains(folded, []byte(word)) {
+		if word.FitIn(folded) == textmatch.NoFit {
 			missing = append(missing, word)
 		}
 	}
 	return missing
 }
 
-func (w Words) allIn(folded []byte) bool {
-	for _, word := range w {
-		if !bytes.Contains(folded, []byte(word)) {
-			return false
-		}
-	}
-	return true
-}
+func (w Words) allIn(folded string) bool { return textmatch.Query(w).MatchesFolded(folded) }
 
-func extension(folded []byte) []byte {
-	if dot := bytes.LastIndexByte(folded, '.'); dot >= 0 {
+func extension(folded string) string {
+	if dot := strings.LastIndexByte(folded, '.'); dot >= 0 {
 		return folded[dot+1:]
 	}
-	return nil
+	return ""
 }
 
 // A Query holds search criteria. Zero fields match everything.
@@ -76,8 +47,9 @@ type Query struct {
 	Since, Until time.Time       // bounds on Entry.Changed
 }
 
-func (q *Query) matchesName(folded []byte) bool {
-	return q.Words.allIn(folded) && (q.Extensions == nil || q.Extensions[string(extension(folded))])
+// matchesName takes a result of textmatch.FoldAll.
+func (q *Query) matchesName(folded string) bool {
+	return q.Words.allIn(folded) && (q.Extensions == nil || q.Extensions[extension(folded)])
 }
 
 // overlaps reports whether the query's time range overlaps the given one.
@@ -93,7 +65,7 @@ func (q *Query) Matches(e Entry) bool {
 	if q.Folders && !e.Folder {
 		return false
 	}
-	return q.overlaps(e.Changed, e.Changed) && q.matchesName(unaccented([]byte(filename.Fold(e.Name))))
+	return q.overlaps(e.Changed, e.Changed) && q.matchesName(textmatch.FoldAll(filename.Fold(e.Name)))
 }
 
 // A span is the key range [from, to).
@@ -121,7 +93,7 @@ func search(tx authz.Reader, drive authz.AccountID, q Query, spans []span) iter.
 		for _, s := range spans {
 			for k, data := range tx.Scan(s.from, s.to) {
 				parent, name, _ := bytes.Cut(k[len(prefix):], []byte{0})
-				if !q.matchesName(unaccented(name)) {
+				if !q.matchesName(textmatch.FoldAll(string(name))) {
 					continue
 				}
 
