@@ -59,6 +59,7 @@ need owncloud-client-cmd owncloudcmd
 need bubblewrap bwrap
 need poppler-utils pdftoppm
 need tesseract-ocr tesseract
+need qpdf qpdf
 need libtiff-tools tiff2pdf
 need heif-thumbnailer heif-thumbnailer
 need ffmpeg ffmpeg

@@ -13,7 +13,10 @@ type SearchMatch struct {
 	Passage string        `json:"passage,omitempty"` // plain text from the file
 	Marks   []TextRange   `json:"marks,omitempty"`   // the matches in Passage, in order
 	Message *FoundMessage `json:"message,omitempty"` // one of the caller's own
-	State   string        `json:"state,omitempty"`   // as in Searchability; only in a list of unread documents
+
+	// Both are as in Searchability, and are set only in a list of unread documents.
+	State  string `json:"state,omitempty"`
+	Reason string `json:"reason,omitempty"`
 }
 
 // A TextRange is a part of a text, counted in Unicode code points from 0. It excludes its end.
@@ -41,6 +44,8 @@ type SearchCoverage struct {
 type Searchability struct {
 	// searchable, partial, pending, no_text, encrypted, damaged, too_large, unsupported, no_converter or disabled
 	State string `json:"state"`
+	// For partial: too_large, damaged, unsupported or scanned. For no_text: scanned, if no node can recognise scans.
+	Reason string `json:"reason,omitempty"`
 }
 
 // A ContentSearcher is a drive that indexes contents.

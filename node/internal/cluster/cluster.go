@@ -51,6 +51,8 @@ type Cluster struct {
 	leaving       atomic.Bool // this node's removal was requested on this node
 	WrapBatchSize int         // maximum number of nodes for which one transaction wraps new secrets
 
+	Indexing atomic.Pointer[Indexing] // for this node's Report; the indexer sets it
+
 	rollback       currentGate
 	sharedSettings atomic.Value           // the last argument of PublishSettings, which may not be in the ledger yet
 	posedProgram   atomic.Pointer[string] // see PoseAs

@@ -40,6 +40,14 @@ type Report struct {
 	ComparisonIndex uint64     `cbor:"21,keyasint,omitempty"`
 
 	Clock ClockState `cbor:"22,keyasint,omitempty"`
+
+	Indexing *Indexing `cbor:"23,keyasint,omitempty"` // nil from older releases, and briefly after a start
+}
+
+// Indexing says which documents a node can read for the search index.
+type Indexing struct {
+	IsEnabled  bool  `cbor:"1,keyasint,omitempty"`
+	Converters uint8 `cbor:"2,keyasint,omitempty"` // a set that package extract defines
 }
 
 func (c *Cluster) isOtherFullNode(m Member) bool {
@@ -92,6 +100,7 @@ func (c *Cluster) addFullNodeStatus(r *Report) {
 	r.KnowsMailRules = true
 	r.KnowsInternalLinks = true
 	r.Clock = c.clockState()
+	r.Indexing = c.Indexing.Load()
 	r.Comparison, r.ComparisonIndex = c.RollbackGate().report()
 	c.addConnectivity(r)
 }

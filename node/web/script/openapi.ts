@@ -1193,12 +1193,15 @@ export type SearchMatch = {
   message?: FoundMessage
   /** plain text from the file */
   passage?: string
-  /** as in Searchability; only in a list of unread documents */
+  reason?: string
+  /** Both are as in Searchability, and are set only in a list of unread documents. */
   state?: string
 }
 
 /** Searchability says whether a search finds a file by its contents. */
 export type Searchability = {
+  /** For partial: too_large, damaged, unsupported or scanned. For no_text: scanned, if no node can recognise scans. */
+  reason?: string
   /** searchable, partial, pending, no_text, encrypted, damaged, too_large, unsupported, no_converter or disabled */
   state: string
 }

@@ -7,9 +7,12 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/drive/search"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -17,13 +20,16 @@ import (
 
 // searchContent is Search for a request with Content.
 func (f *Folders) searchContent(ctx context.Context, r apitypes.SearchRequest, q drivetree.Query) (apitypes.SearchResult, error) {
+	mayRead := r.By.May(authz.Get, authz.Drive)
 	result, err := f.Searcher.Search(ctx, search.Request{
 		Words: r.Words, Filter: q, Person: r.Person, Unread: r.Unread, Limit: cmp.Or(r.Limit, defaultSearchLimit),
-		Contents: r.By.May(authz.Get, authz.Drive), Mail: mailReader(r.By),
+		Contents: mayRead, Mail: mailReader(r.By),
 		Space: func(tx *replication.Tx) (search.Space, error) {
 			v := viewOf(tx, r.By)
 			drives, singles, err := v.searchSpace(r, f.Cluster.Now())
-			return v.spaceOf(drives, singles), err
+			space := v.spaceOf(drives, singles)
+			space.Author = v.authorFinder(mayRead)
+			return space, err
 		},
 	})
 	if err == nil && r.Outsiders {
@@ -56,6 +62,22 @@ func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) searc
 	return space
 }
 
+// authorFinder returns search.Space.Author. It reveals no more than a file's list of versions, and so needs the same right.
+func (v view) authorFinder(mayRead bool) func(authz.FileID) string {
+	names := map[authz.AccountID]string{v.Account: ""}
+	return func(id authz.FileID) string {
+		file, newest, err := drive.Newest(v.Tx, id)
+		if err != nil || !mayRead {
+			return ""
+		}
+		author := cmp.Or(newest.By, file.Account)
+		if _, isKnown := names[author]; !isKnown {
+			names[author] = textmatch.FoldAll(driveview.NameAndAddress(v.Tx, author))
+		}
+		return names[author]
+	}
+}
+
 func (v view) openFound(id authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error) {
 	e, err := v.FindLive(id)
 	if errors.Is(err, drivetree.ErrHandover) {
@@ -73,7 +95,7 @@ func (f *Folders) Searchability(ctx context.Context, caller authtypes.Caller, fi
 	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		e, err := viewOf(tx, caller).Find(authz.FileID(file))
 		if err == nil {
-			result.State = f.Searcher.StateOf(e.Entry)
+			result = f.Searcher.StateOf(e.Entry)
 		}
 		return err
 	})

@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"archive/zip"
 	"fmt"
+	"io"
 	"net/http"
 	"net/mail"
 	"slices"
@@ -50,7 +52,7 @@ func wantFound(t *testing.T, c *driveapi.Client, words string, want ...string) (
 func namesFound(t *testing.T, c *driveapi.Client, r api.SearchRequest) string {
 	var names []string
 	for _, e := range must.Value[api.SearchResult](t)(c.Search(t.Context(), r)).Entries {
-		names = append(names, strings.TrimSpace(e.Name+" "+e.Match.State))
+		names = append(names, strings.TrimSpace(e.Name+" "+e.Match.State+" "+e.Match.Reason))
 	}
 	return strings.Join(names, ", ")
 }
@@ -67,6 +69,81 @@ func TestBestMatchComesFirst(t *testing.T) {
 	wantFound(t, ann.Client, `"lease"`, "Lease 2026.bin", "contract.txt", "menu.txt")
 	nodetest.WantEqual(t, "the order", namesFound(t, ann.Client, api.SearchRequest{Words: "lease", Content: true}),
 		"Lease 2026.bin, contract.txt, menu.txt, cars.txt, Press release.txt")
+}
+
+func TestOrderDependsOnlyOnWhatTheCallerSees(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	for i, path := range []string{"Leases/old.txt", "Other/new.txt"} {
+		folder, name, _ := strings.Cut(path, "/")
+		file := ann.Save(ann.Apply(api.DriveStep{Make: folder}).ID, name, "The lease of "+name)
+		ann.Apply(api.DriveStep{Touch: file.ID, Modified: time.Date(2020+i, 1, 1, 0, 0, 0, 0, time.UTC)})
+		ann.ShareFile(file.ID, bob, "read")
+	}
+	wantFound(t, bob.Client, "lease", "new.txt", "old.txt")
+	r := api.SearchRequest{Words: "lease", Kind: "document", Content: true}
+	nodetest.WantEqual(t, "the owner's order", namesFound(t, ann.Client, r), "old.txt, new.txt")
+	nodetest.WantEqual(t, "the order without the folders", namesFound(t, bob.Client, r), "new.txt, old.txt")
+}
+
+func TestPersonFilterFindsWhatAColleagueSaved(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	team := ann.NewSharedFolder("Team", bob.Address, "write")
+	ann.Save(team.ID, "anns.txt", "budget")
+	bob.Save(team.ID, "bobs.txt", "budget")
+	bob.Save("", "private.txt", "budget")
+	bob.ShareFile(bob.Save("", "single.txt", "other").ID, ann, "read")
+	wantFound(t, ann.Client, "budget", "anns.txt", "bobs.txt")
+	for _, c := range [][3]string{{"budget", "bob", "bobs.txt"}, {"single", bob.Address, "single.txt"}, {"budget", "carol", ""}} {
+		nodetest.WantEqual(t, c[0]+" by "+c[1], namesFound(t, ann.Client, api.SearchRequest{Words: c[0], Person: c[1]}), c[2])
+	}
+}
+
+func zipOf(t *testing.T, namesAndContents ...string) string {
+	var data strings.Builder
+	archive := zip.NewWriter(&data)
+	for member := range slices.Chunk(namesAndContents, 2) {
+		must.Value[int](t)(io.WriteString(must.Value[io.Writer](t)(archive.Create(member[0])), member[1]))
+	}
+	must.OK(t, archive.Close())
+	return data.String()
+}
+
+func TestPartlyReadFilesAreListedWithTheirReason(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	tooDeep := zipOf(t, "inner.txt", "x")
+	for range 4 {
+		tooDeep = zipOf(t, "inner.zip", tooDeep)
+	}
+	for _, c := range [][3]string{{"one.docx", "x", "damaged"}, {"two.7z", "x", "unsupported"}, {"three.zip", tooDeep, "too_large"}} {
+		name := c[0] + ".zip"
+		ann.Save("", name, zipOf(t, "letter.txt", "budget", c[0], c[1]))
+		wantFound(t, ann.Client, "budget "+c[0], name)
+		nodetest.WantEqual(t, "unread", namesFound(t, ann.Client, api.SearchRequest{Words: c[0], Unread: true}), name+" partial "+c[2])
+	}
+}
+
+func TestNewFileDoesNotWaitForLargeOnes(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	const count = 6
+	large := zipOf(t, "word/document.xml", strings.Repeat(`<a b=""/>`, 12<<20)) // seconds of work in 200 KiB
+	for i := range count {
+		ann.Save("", fmt.Sprint(i, ".docx"), fmt.Sprint(large, i))
+	}
+	ann.Save("", "new.txt", "scaffolding")
+	var found api.SearchResult
+	nodetest.Eventually(t, "the new file", func() bool {
+		found = must.Value[api.SearchResult](t)(ann.Search(t.Context(), api.SearchRequest{Words: "scaffolding", Content: true}))
+		return len(found.Entries) == 1
+	})
+	if found.Coverage.Pending < count/2 {
+		t.Errorf("it was indexed after %d older files", count-found.Coverage.Pending)
+	}
 }
 
 func searchability(e nodetest.Employee, file string) (string, error) {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -23,6 +24,8 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/searchtest"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
@@ -34,16 +37,25 @@ func storeAndIndex(b *testing.B, accounts, count int, document func(int) (name, 
 	c.Dir, c.Seams.FS, c.Seams.Fast, c.Search.DisableIndex = b.TempDir(), vfs.Default, false, true
 	n := nodetest.InitAndStart(b, c)
 	callers, stored := make([]authtypes.Caller, accounts), 0
+	nameOf := func(number int) string {
+		name, _ := document(number)
+		return name
+	}
 	for i := range callers {
 		added := must.Value[api.AccountAdded](b)(n.Admin().AddAccount(ctx, api.AccountRequest{Address: fmt.Sprint(i, "@example.org")}))
 		callers[i] = authtypes.Caller{Account: authz.AccountID(added.Account), Role: authz.Member, Device: true, LogIn: authz.NewSecret().Hash()}
 		must.OK(b, n.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			return authz.PutLogIn(tx, authz.LogIn{Hash: callers[i].LogIn, Account: callers[i].Account, Kind: authz.Device, Created: n.Now()})
 		}))
+		for number := count * i / accounts; number < count*(i+1)/accounts && strings.Contains(nameOf(0), "/"); number++ {
+			steps := []api.DriveStep{{Make: path.Dir(nameOf(number))}}
+			must.Value[api.BatchResult](b)(n.Folders.Arrange(ctx, callers[i], steps))
+		}
 		for end := count * (i + 1) / accounts; stored < end; {
 			results, err := n.Folders.StoreBatch(ctx, callers[i], http.NoBody, func(_ io.Reader, batch api.UploadBatch) error {
-				for last := min(end, stored+100); stored < last; stored++ {
+				for last, size := min(end, stored+100), 0; stored < last && size < 8<<20; stored++ {
 					name, text := document(stored)
+					size += len(text)
 					batch.Add(ctx, api.StoreRequest{Path: name}, strings.NewReader(text))
 				}
 				return nil
@@ -58,12 +70,18 @@ func storeAndIndex(b *testing.B, accounts, count int, document func(int) (name, 
 
 	c.Search.DisableIndex = false
 	n = nodetest.Start(b, c)
+	withoutRecognition := extract.Installed() &^ extract.Tesseract // like Recoll's default
+	n.Cluster.Indexing.Store(&cluster.Indexing{IsEnabled: true, Converters: uint8(withoutRecognition)})
 	search := func(account int, words string, limit int) api.SearchResult {
 		return must.Value[api.SearchResult](b)(n.Folders.Search(ctx, api.SearchRequest{By: callers[account], Words: words, Limit: limit, Content: true}))
 	}
+	isPending := func(account int) bool {
+		r := api.SearchRequest{By: callers[account], Unread: true, Limit: 1}
+		return must.Value[api.SearchResult](b)(n.Folders.Search(ctx, r)).Coverage.Pending > 0
+	}
 	start, peak := time.Now(), uint64(0)
 	for account := range accounts {
-		for search(account, "absent", 1).Coverage.Pending > 0 {
+		for isPending(account) {
 			time.Sleep(500 * time.Millisecond)
 			var memory runtime.MemStats
 			runtime.ReadMemStats(&memory)
@@ -82,24 +100,31 @@ func storeAndIndex(b *testing.B, accounts, count int, document func(int) (name, 
 	return search
 }
 
-// recoll indexes the same documents without stemming. VALISE_RECOLL names the configuration of an earlier run instead.
-func recoll(b *testing.B, count int, document func(int) (name, text string)) func(args ...string) string {
+// recoll indexes the same documents, with stemming for the given languages. VALISE_RECOLL names the configuration of an
+// earlier run instead.
+func recoll(b *testing.B, stemming string, count int, document func(int) (name, text string)) func(args ...string) string {
 	config := os.Getenv("VALISE_RECOLL")
 	if config == "" {
 		config = b.TempDir()
 		dir := b.TempDir()
 		for i := range count {
 			name, text := document(i)
+			must.OK(b, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
 			must.OK(b, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		}
-		settings := "topdirs = " + dir + "\nindexstemminglanguages =\nnoaspell = 1\nloglevel = 1\ndefaultcharset = UTF-8\n"
+		settings := "topdirs = " + dir + "\nindexstemminglanguages = " + stemming + "\nnoaspell = 1\nloglevel = 1\ndefaultcharset = UTF-8\n"
 		must.OK(b, os.WriteFile(config+"/recoll.conf", []byte(settings), 0o600))
 		start := time.Now()
-		must.OK(b, exec.CommandContext(b.Context(), "recollindex", "-c", config).Run())
+		cmd := exec.CommandContext(b.Context(), "recollindex", "-c", config)
+		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
+		must.OK(b, cmd.Run())
 		b.ReportMetric(time.Since(start).Seconds(), "s-to-index")
+		if missing, _ := os.ReadFile(config + "/missing"); len(missing) > 0 {
+			b.Errorf("Recoll lacks programs: %s", missing)
+		}
 	}
 	return func(args ...string) string {
-		cmd := exec.CommandContext(b.Context(), "recollq", append([]string{"-c", config, "-s", ""}, args...)...)
+		cmd := exec.CommandContext(b.Context(), "recollq", append([]string{"-c", config, "-s", stemming}, args...)...)
 		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
 		return string(must.Value[[]byte](b)(cmd.Output()))
 	}
@@ -142,7 +167,7 @@ func BenchmarkContentSearch(b *testing.B) {
 		})
 	}
 	b.Run("recoll", func(b *testing.B) {
-		search := recoll(b, count, document)
+		search := recoll(b, "", count, document)
 		measure(b, "ms", func(_ int, words string) { search("-A", "-n", "20", words) })
 	})
 }
@@ -155,7 +180,7 @@ func BenchmarkRecall(b *testing.B) {
 	document := func(n int) (string, string) {
 		return filepath.Base(files[n]), string(must.Value[[]byte](b)(os.ReadFile(files[n])))
 	}
-	theirs, ours := recoll(b, len(files), document), storeAndIndex(b, 1, len(files), document)
+	theirs, ours := recoll(b, "", len(files), document), storeAndIndex(b, 1, len(files), document)
 	found, total := 0.0, 0.0
 	for _, word := range sampleWords(must.Value[searchtest.Corpus](b)(searchtest.Load())) {
 		entries := ours(0, word, 1000).Entries

@@ -12,11 +12,42 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/searchtest"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
+// setConverters replaces those that a node has found, and waits until it uses them.
+func setConverters(t *testing.T, n *nodetest.Node, converters extract.Converters) {
+	indexing := cluster.Indexing{IsEnabled: true, Converters: uint8(converters)}
+	n.Cluster.Indexing.Store(&indexing)
+	nodetest.Eventually(t, "the converters", func() bool { return n.Folders.Searcher.Indexer.Abilities()[n.Cluster.Identity.ID] == indexing })
+}
+
 func TestScansAndBrokenWordsAreFoundOnEveryNode(t *testing.T) {
+	t.Run("both have converters", func(t *testing.T) { testScans(t, extract.Installed()) })
+	t.Run("one has none", func(t *testing.T) { testScans(t, 0) })
+}
+
+func TestDocumentIsReadOnceItsConverterIsInstalled(t *testing.T) {
+	berlin, paris, _ := nodetest.StartPair(t, nil)
+	setConverters(t, berlin, 0)
+	setConverters(t, paris, 0)
+	ann := nodetest.NewEmployee(t, berlin, "ann")
+	ann.Save("", "a.pdf", searchtest.PDF("scaffolding"))
+	search := func(r api.SearchRequest) []api.DriveEntry {
+		return must.Value[api.SearchResult](t)(ann.Search(t.Context(), r)).Entries
+	}
+	nodetest.Eventually(t, "the reason", func() bool {
+		unread := search(api.SearchRequest{Unread: true})
+		return len(unread) == 1 && unread[0].Match.State == "no_converter"
+	})
+	setConverters(t, paris, extract.Poppler)
+	nodetest.Eventually(t, "the text", func() bool { return len(search(api.SearchRequest{Words: "scaffolding", Content: true})) == 1 })
+}
+
+func testScans(t *testing.T, inBerlin extract.Converters) {
 	dir := t.TempDir()
 	must.OK(t, os.WriteFile(dir+"/1.pdf", []byte(searchtest.PDF("Delivery of scaffolding")), 0o600))
 	must.OK(t, os.WriteFile(dir+"/2.pdf", []byte(searchtest.PDF("Signed in Leeds")), 0o600))
@@ -27,6 +58,7 @@ func TestScansAndBrokenWordsAreFoundOnEveryNode(t *testing.T) {
 	read := func(name string) []byte { return must.Value[[]byte](t)(os.ReadFile(dir + "/" + name)) }
 
 	berlin, paris, _ := nodetest.StartPair(t, nil)
+	setConverters(t, berlin, inBerlin)
 	ann := nodetest.NewEmployee(t, berlin, "ann")
 	ann.Save("", "a.tif", string(read("scan.tif")))
 	ann.Save("", "b.eml", "Content-Type: application/pdf\nContent-Transfer-Encoding: base64\n\n"+base64.StdEncoding.EncodeToString(read("scan.pdf")))

@@ -12,6 +12,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/drive/search/extract"
+	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -26,6 +28,10 @@ type matcher struct {
 	person  textmatch.Query
 	text    *textindex.Lookup
 	mail    mailCatalog
+	space   Space
+
+	abilities    indexer.Abilities
+	folderScores map[authz.FileID]int32
 
 	coverage apitypes.SearchCoverage
 	best     []candidate
@@ -52,8 +58,9 @@ func (m *matcher) run(ctx context.Context) (apitypes.SearchResult, error) {
 	if err != nil {
 		return result, err
 	}
+	m.space = space
 	for _, e := range space.Singles {
-		if err := m.consider(new(itemOf(e))); err != nil {
+		if err := m.consider("", new(itemOf(e))); err != nil {
 			return result, err
 		}
 	}
@@ -62,7 +69,7 @@ func (m *matcher) run(ctx context.Context) (apitypes.SearchResult, error) {
 			if ctx.Err() != nil || space.Includes != nil && !space.Includes(drive, it.parent) {
 				return ctx.Err()
 			}
-			return m.consider(it)
+			return m.consider(drive, it)
 		})
 		if err != nil {
 			return result, err
@@ -91,16 +98,16 @@ func (m *matcher) run(ctx context.Context) (apitypes.SearchResult, error) {
 }
 
 // consider counts an item that is not searchable, and keeps one that is among the best matches so far.
-func (m *matcher) consider(it *item) error {
+func (m *matcher) consider(drive authz.AccountID, it *item) error {
 	if !m.hasKind(it) {
 		return nil
 	}
 	inName := m.hitIn(it.name, pointsInName)
 	inText, state := m.hitInText(it)
 	switch {
-	case state == statePending:
+	case state.State == statePending:
 		m.coverage.Pending++
-	case state != stateSearchable:
+	case state.State != stateSearchable:
 		m.coverage.Unreadable++
 	case m.Unread:
 		return nil
@@ -111,11 +118,14 @@ func (m *matcher) consider(it *item) error {
 		return err
 	}
 	best, date, matches := m.match(it, inName.Terms|inText.Terms, messages)
-	c := candidate{id: it.id, date: date, score: inName.Score + inText.Score}
+	if !matches {
+		return nil
+	}
+	c := candidate{id: it.id, date: date, score: inName.Score + inText.Score + m.folderScore(drive, it.parent)}
 	if best != nil {
 		c.score += m.hitIn(best.text, pointsInMessage).Score
 	}
-	if !matches || (m.cutoff != nil && compareCandidates(c, *m.cutoff) > 0) {
+	if m.cutoff != nil && compareCandidates(c, *m.cutoff) > 0 {
 		return nil
 	}
 	keep := m.Limit + 200 // the ledger may reject some
@@ -143,9 +153,9 @@ func (m *matcher) hasKind(it *item) bool {
 func (m *matcher) isAll(terms textindex.Terms) bool { return uint64(terms) == 1<<len(m.query)-1 }
 
 // hitInText also returns the state of the text. That is stateSearchable if the search has no use for any.
-func (m *matcher) hitInText(it *item) (textindex.Hit, string) {
+func (m *matcher) hitInText(it *item) (textindex.Hit, apitypes.Searchability) {
 	if !m.Contents || !it.isDocument || len(m.query) == 0 && !m.Unread {
-		return textindex.Hit{}, stateSearchable
+		return textindex.Hit{}, finalStates[extract.Complete]
 	}
 	hit, outcome := m.text.Match(it.document)
 	for i := 0; i < len(m.query) && hit.Terms != 0; i++ {
@@ -153,7 +163,7 @@ func (m *matcher) hitInText(it *item) (textindex.Hit, string) {
 			hit.Terms |= 1 << i
 		}
 	}
-	return hit, stateOf(it.format, outcome)
+	return hit, stateOf(extract.Progress{Format: it.format, Outcome: outcome}, m.abilities)
 }
 
 // match reports whether a file's own terms and those of one message satisfy the request. It prefers the message that
@@ -163,8 +173,11 @@ func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (bes
 		at := time.Unix(date, 0)
 		return !at.Before(m.Filter.Since) && (m.Filter.Until.IsZero() || !at.After(m.Filter.Until))
 	}
+	isByPerson := func() bool {
+		return len(m.person) == 0 || !it.isFolder && m.person.MatchesFolded(m.space.Author(it.id))
+	}
 	if len(messages) == 0 {
-		return nil, it.changed, m.isAll(own) && isInPeriod(it.changed) && len(m.person) == 0
+		return nil, it.changed, m.isAll(own) && isInPeriod(it.changed) && isByPerson()
 	}
 	var bestHit textindex.Hit
 	for _, msg := range messages {
@@ -172,7 +185,7 @@ func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (bes
 		if msg.isSlimmed && !it.isEdited {
 			at = msg.date
 		}
-		if !m.isAll(own|hit.Terms) || !isInPeriod(at) || !m.person.MatchesFolded(msg.people) {
+		if !m.isAll(own|hit.Terms) || !isInPeriod(at) || !m.person.MatchesFolded(msg.people) && !isByPerson() {
 			continue
 		}
 		order := cmp.Or(cmp.Compare(hit.Score, bestHit.Score), cmp.Compare(min(hit.Terms, 1), min(bestHit.Terms, 1)))
@@ -201,7 +214,7 @@ func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
 		if best == nil || described[best] != nil {
 			match := &apitypes.SearchMatch{Date: time.Unix(date, 0).UTC(), Message: described[best]}
 			if m.Unread {
-				match.State = state
+				match.State, match.Reason = state.State, state.Reason
 			}
 			if inText.Terms != 0 {
 				match.Passage, match.Marks = m.text.Passage(it.document)

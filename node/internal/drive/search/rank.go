@@ -1,8 +1,10 @@
 package search
 
 import (
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
 // The points for a term, on the scale of textindex.Hit.Score. A word of the name counts most, and a match inside another word,
@@ -10,6 +12,7 @@ import (
 var (
 	pointsInName    = fitPoints{textmatch.WithinWord: 1, textmatch.StartOfWord: 12, textmatch.WholeWord: 16}
 	pointsInMessage = fitPoints{textmatch.StartOfWord: 6, textmatch.WholeWord: 8}
+	pointsInFolder  = fitPoints{textmatch.StartOfWord: 6, textmatch.WholeWord: 8}
 )
 
 type fitPoints [textmatch.WholeWord + 1]int32
@@ -24,4 +27,19 @@ func (m *matcher) hitIn(folded string, points fitPoints) (hit textindex.Hit) {
 		}
 	}
 	return hit
+}
+
+// folderScore rates the name of the folder that an item is in, which tells "Leases/Acme.pdf" from "Invoices/Acme.pdf". The
+// drive is empty for a file that is shared on its own, because the caller cannot see its folder.
+func (m *matcher) folderScore(drive authz.AccountID, folder authz.FileID) int32 {
+	if drive == "" || len(m.query) == 0 {
+		return 0
+	}
+	score, isKnown := m.folderScores[folder]
+	if !isKnown {
+		e, _ := drivetree.Find(m.tx, drive, folder) // without a name, the order is merely worse
+		score = m.hitIn(textmatch.FoldAll(e.Name), pointsInFolder).Score
+		m.folderScores[folder] = score
+	}
+	return score
 }

@@ -49,7 +49,7 @@ func (s *Service) Start(ctx context.Context) error {
 type Request struct {
 	Words    string
 	Filter   drivetree.Query // its Words are ignored
-	Person   string          // a correspondent of one of the messages
+	Person   string          // a correspondent of one of the messages, or the Author
 	Unread   bool            // only the documents that Coverage counts
 	Limit    int
 	Contents bool            // the caller may read files
@@ -63,6 +63,8 @@ type Space struct {
 	Singles []drivetree.Entry // outside those drives
 	// Includes reports whether the caller may see a folder's children. It is nil if there is no restriction.
 	Includes func(drive authz.AccountID, folder authz.FileID) bool
+	// Author returns the folded name and address of the colleague who saved a file's newest version, or "".
+	Author func(authz.FileID) string
 	// Open returns an entry, or drivetree.ErrNotFound if the caller cannot see it.
 	Open func(authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error)
 }
@@ -78,9 +80,12 @@ func (s *Service) Search(ctx context.Context, r Request) (result apitypes.Search
 	}
 
 	r.Contents = r.Contents && s.Indexer.IsEnabled()
-	log := s.grants.current()
+	log, abilities := s.grants.current(), s.Indexer.Abilities()
 	err = s.Indexer.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
-		m := matcher{Request: r, service: s, tx: tx, query: query, person: parseStart(r.Person), text: s.Indexer.Index.Lookup(query)}
+		m := matcher{
+			Request: r, service: s, tx: tx, query: query, person: parseStart(r.Person),
+			text: s.Indexer.Index.Lookup(query), abilities: abilities, folderScores: map[authz.FileID]int32{},
+		}
 		if r.Mail != "" {
 			if m.mail, err = s.mailOf(ctx, tx, r.Mail, log); err != nil {
 				return err

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -11,29 +12,39 @@ const (
 	statePending    = "pending"
 )
 
-// finalStates has the state of each outcome that this node cannot improve.
-var finalStates = [extract.MaxOutcome + 1]string{
-	extract.Complete: stateSearchable, extract.Partial: "partial", extract.PartlyScanned: "partial",
-	extract.NotRead: "no_converter", extract.AwaitsConverter: "no_converter", extract.NoConverter: "no_converter",
-	extract.NoText: "no_text", extract.Scanned: "no_text", extract.Encrypted: "encrypted", extract.Damaged: "damaged",
-	extract.TooLarge: "too_large", extract.UnsupportedParts: "unsupported",
+// finalStates describes each outcome that no node can improve.
+var finalStates = [extract.MaxOutcome + 1]apitypes.Searchability{
+	extract.Complete:          {State: stateSearchable},
+	extract.NotRead:           {State: "no_converter"},
+	extract.AwaitsConverter:   {State: "no_converter"},
+	extract.NoConverter:       {State: "no_converter"},
+	extract.Encrypted:         {State: "encrypted"},
+	extract.Damaged:           {State: "damaged"},
+	extract.TooLarge:          {State: "too_large"},
+	extract.UnsupportedParts:  {State: "unsupported"},
+	extract.NoText:            {State: "no_text"},
+	extract.Scanned:           {State: "no_text", Reason: "scanned"},
+	extract.Partial:           {State: "partial", Reason: "too_large"},
+	extract.PartlyScanned:     {State: "partial", Reason: "scanned"},
+	extract.PartlyDamaged:     {State: "partial", Reason: "damaged"},
+	extract.PartlyUnsupported: {State: "partial", Reason: "unsupported"},
 }
 
-// StateOf returns the value for apitypes.Searchability.State.
-func (s *Service) StateOf(file drivetree.Entry) string {
+// StateOf says whether a file's text is searchable.
+func (s *Service) StateOf(file drivetree.Entry) apitypes.Searchability {
 	if !s.Indexer.IsEnabled() {
-		return "disabled"
+		return apitypes.Searchability{State: "disabled"}
 	}
 	key := indexer.KeyOf(file)
-	return stateOf(key.Format, s.Indexer.Index.Outcome(key.ID()))
+	return stateOf(extract.Progress{Format: key.Format, Outcome: s.Indexer.Index.Outcome(key.ID())}, s.Indexer.Abilities())
 }
 
-func stateOf(format extract.Format, outcome extract.Outcome) string {
-	if format == extract.Unsupported {
-		return "unsupported"
+func stateOf(p extract.Progress, abilities indexer.Abilities) apitypes.Searchability {
+	switch {
+	case p.Format == extract.Unsupported:
+		return apitypes.Searchability{State: "unsupported"}
+	case abilities.CanContinue(p):
+		return apitypes.Searchability{State: statePending}
 	}
-	if _, canRun := extract.NextPass(format, outcome); canRun {
-		return statePending
-	}
-	return finalStates[outcome]
+	return finalStates[p.Outcome]
 }

@@ -1,9 +1,7 @@
 package extract
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"strings"
@@ -13,36 +11,54 @@ import (
 
 const maxCompoundDirectory = 4 << 20 // bytes that are read to open a file
 
-// A compoundFile is the container of older Office documents and of Outlook's messages ([MS-CFB]). Its keys are paths.
+// errNeedsConverter means that only LibreOffice may be able to read a compound file.
+var errNeedsConverter = errors.New("the document needs a converter")
+
+// A compoundFile is the container of older Office documents and of Outlook's messages ([MS-CFB]).
 type compoundFile map[string]*mscfb.File
 
+// entry returns a stream or a directory, or nil. The case of a path does not matter.
+func (c compoundFile) entry(path string) *mscfb.File { return c[strings.ToLower(path)] }
+
+// readCompound reads the formats of Office 97 to 2003 directly, because starting LibreOffice takes seconds. It leaves
+// older, larger and irregular files to LibreOffice.
 func (r *reader) readCompound(ctx context.Context, format Format, file *io.SectionReader) error {
-	c, err := openCompound(file) // LibreOffice may accept a file that this rejects
-	if err == nil && format == Mail {
-		return r.readOutlook(ctx, c, "")
-	}
-	format = cmp.Or(c.format(), format)
+	c, _ := openCompound(file)
+	length, err := len(r.out.text), errNeedsConverter
 	switch {
-	case c["EncryptedPackage"] != nil:
+	case c.entry("EncryptedPackage") != nil:
 		return errEncrypted
-	case format.converter() == "":
+	case c.entry("WordDocument") != nil:
+		format, err = LegacyWord, r.readWord(c)
+	case c.entry("Workbook") != nil:
+		format, err = LegacyExcel, r.readExcel(c)
+	case c.entry("PowerPoint Document") != nil:
+		format, err = LegacyPowerPoint, r.readPowerPoint(c)
+	case c != nil && format == Mail:
+		return r.readOutlook(ctx, c, "")
+	case format.converter() == 0:
 		return errDamaged
 	}
-	// A workbook that is only protected from changes is encrypted too, with a password that LibreOffice knows.
-	if err = r.readConverted(ctx, format, file); errors.Is(err, errDamaged) && c.isEncrypted() {
+	if !errors.Is(err, errNeedsConverter) {
+		return err
+	}
+
+	r.out.text = r.out.text[:length]
+	converterErr := r.readConverted(ctx, format, file)
+	if errors.Is(converterErr, errDamaged) && errors.Is(err, errEncrypted) {
 		return errEncrypted
 	}
-	return err
+	return converterErr
 }
 
 func openCompound(file *io.SectionReader) (compoundFile, error) {
 	const sectorSize = 512
-	header := make([]byte, sectorSize)
+	header := make(record, sectorSize)
 	if _, err := file.ReadAt(header, 0); err != nil {
 		return nil, errDamaged
 	}
 	for _, offset := range []int{40, 44, 64, 72} { // counts of sectors, by which the library allocates memory
-		if count := int64(binary.LittleEndian.Uint32(header[offset:])); count > min(file.Size()/sectorSize, 1<<14) {
+		if count := int64(header.number(offset, 4)); count > min(file.Size()/sectorSize, 1<<14) {
 			return nil, errDamaged
 		}
 	}
@@ -54,44 +70,38 @@ func openCompound(file *io.SectionReader) (compoundFile, error) {
 	source.remaining = maxUnpacked
 	c := compoundFile{}
 	for _, entry := range container.File {
-		if len(entry.Path) <= 2*maxDepth+2 { // an attached message adds two levels
-			c[strings.TrimPrefix(strings.Join(entry.Path, "/")+"/"+entry.Name, "/")] = entry
+		if len(entry.Path) <= 2*maxDepth+2 && entry.Size <= file.Size() { // an attached message adds two levels
+			path := strings.TrimPrefix(strings.Join(entry.Path, "/")+"/"+entry.Name, "/")
+			c[strings.ToLower(path)] = entry
 		}
 	}
 	return c, nil
 }
 
-// start returns the first bytes of a stream, padded with zeros. Each stream can be read once.
-func (c compoundFile) start(path string, length int) []byte {
-	data := make([]byte, length)
-	if c[path] != nil {
-		_, _ = io.ReadFull(c[path], data)
+// streams reads whole streams into memory. Each can be read once.
+func (r *reader) streams(c compoundFile, paths ...string) ([]record, error) {
+	var streams []record
+	remaining := int64(maxHeld - r.held)
+	for _, path := range paths {
+		stream := c.entry(path)
+		if stream == nil || stream.Size > remaining {
+			return nil, errNeedsConverter
+		}
+		remaining -= stream.Size
+		data := make(record, stream.Size)
+		if _, err := io.ReadFull(stream, data); err != nil {
+			return nil, errNeedsConverter
+		}
+		streams = append(streams, data)
+	}
+	return streams, nil
+}
+
+// header returns the first bytes of a stream, without moving its position.
+func (c compoundFile) header(path string, length int) record {
+	data := make(record, length)
+	if c.entry(path) != nil {
+		_, _ = c.entry(path).ReadAt(data, 0) // zeros match no signature
 	}
 	return data
-}
-
-// format returns the format of an older Office document.
-func (c compoundFile) format() Format {
-	switch {
-	case c["WordDocument"] != nil:
-		return LegacyWord
-	case c["Workbook"] != nil:
-		return LegacyExcel
-	case c["PowerPoint Document"] != nil:
-		return LegacyPowerPoint
-	}
-	return Unsupported
-}
-
-// isEncrypted checks Word's flag fEncrypted, Excel's record FilePass, and PowerPoint's headerToken.
-func (c compoundFile) isEncrypted() bool {
-	const wordFlag, filePass, powerPointToken = 0x0100, 0x002f, 0xf3d1c4df
-	le := binary.LittleEndian
-	for records := c.start("Workbook", 64); len(records) >= 4; {
-		if le.Uint16(records) == filePass {
-			return true
-		}
-		records = records[min(len(records), 4+int(le.Uint16(records[2:]))):]
-	}
-	return le.Uint16(c.start("WordDocument", 12)[10:])&wordFlag != 0 || le.Uint32(c.start("Current User", 16)[12:]) == powerPointToken
 }

@@ -7,7 +7,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path"
 	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
 )
 
 // Limits for the files inside an archive or a message, at all depths together.
@@ -16,6 +21,8 @@ const (
 	maxMembers  = 1000
 	maxHeld     = 32 << 20 // bytes of one file and the files around it, which are unpacked into memory
 	maxUnpacked = 256 << 20
+
+	maxZipDirectory = 2 << 20 // bytes, also of an Office file
 )
 
 // readMember adds a contained file. Its faults are only noted, so that the other files are still read.
@@ -32,7 +39,7 @@ func (r *reader) readMember(ctx context.Context, name string, format Format, ope
 	if r.members++; r.members > maxMembers || r.unpacked > maxUnpacked {
 		return errLimit
 	}
-	if format.converter() != "" && r.Pass == Direct {
+	if format == PDF && r.Pass == Direct { // it need not be unpacked yet
 		r.postpone(Conversion)
 		return nil
 	}
@@ -66,11 +73,21 @@ func (r *reader) unpack(open func() (io.Reader, error)) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := io.ReadAll(io.LimitReader(content, int64(maxHeld-r.held+1)))
-	if r.unpacked += len(data); r.held+len(data) > maxHeld {
-		return nil, errLimit
-	}
+	data, err := readUpTo(content, maxHeld-r.held)
+	r.unpacked += len(data)
 	return data, err
+}
+
+type limitedReaderAt struct {
+	io.ReaderAt
+	remaining int
+}
+
+func (r *limitedReaderAt) ReadAt(p []byte, offset int64) (int, error) {
+	if r.remaining -= len(p); r.remaining < 0 {
+		return 0, errLimit
+	}
+	return r.ReaderAt.ReadAt(p, offset)
 }
 
 // openZIP limits the directory, which is held in memory, and the packed bytes that are read afterwards.
@@ -95,11 +112,31 @@ func (r *reader) readZIP(ctx context.Context, file *io.SectionReader) error {
 		case member.Method != zip.Store && member.Method != zip.Deflate:
 			r.skip(errUnsupported)
 		case !strings.HasPrefix(member.Name, "__MACOSX/"): // Finder's metadata has the extension of its file
-			err = r.readMember(ctx, member.Name, FormatOf(member.Name), func() (io.Reader, error) { return member.Open() })
+			err = r.readMember(ctx, decodeZIPName(member.Name), FormatOf(member.Name), func() (io.Reader, error) { return member.Open() })
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// decodeZIPName also accepts the DOS code page of the computer that made the archive, as Windows writes it.
+func decodeZIPName(name string) string {
+	if utf8.ValidString(name) {
+		return name
+	}
+	balance := 0 // a European name has few letters outside ASCII, and the other scripts have two bytes for each
+	for _, b := range []byte(strings.TrimSuffix(name, path.Ext(name))) {
+		if b >= utf8.RuneSelf {
+			balance--
+		} else if unicode.IsLetter(rune(b)) {
+			balance++
+		}
+	}
+	if balance < 0 {
+		return string(decode([]byte(name), charsetOf([]byte(name))))
+	}
+	decoded, _ := charmap.CodePage850.NewDecoder().String(name) // every byte is valid
+	return decoded
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"strings"
 	"testing"
 	"unicode/utf16"
@@ -77,10 +78,15 @@ func TestContainedFiles(t *testing.T) {
 		{"locked.eml", []byte("Content-Type: application/pkcs7-mime\n\n"), "", Encrypted},
 		{"a.msg", outlookMessage(), "Order Müller a.txt one", Complete},
 		{"finder.zip", zipOf(t, "__MACOSX/._a.docx", "x", "a.jpg", "x"), "a.jpg", Complete},
-		{"damaged.zip", zipOf(t, "a.docx", "x", "b.txt", "two"), "a.docx b.txt two", Partial},
-		{"unsupported.zip", zipOf(t, "a.7z", "x"), "a.7z", Partial},
+		{"damaged.zip", zipOf(t, "a.docx", "x", "b.txt", "two"), "a.docx b.txt two", PartlyDamaged},
+		{"unsupported.zip", zipOf(t, "a.7z", "x"), "a.7z", PartlyUnsupported},
 		{"large.zip", zipOf(t, "a.txt", strings.Repeat("a", maxHeld+1), "b.txt", "two"), "a.txt b.txt two", Partial},
 		{"deep.zip", deep, "z.zip z.zip z.zip z.zip a.txt", Partial},
+		{"windows.zip", zipOf(t, "Gr\x94\xe1e M\x81ller.jpg", "", "\xba\xcf\xcd\xac.jpg", ""), "Größe Müller.jpg 合同.jpg", Complete},
+		{"signed.msg", compoundOf("__attach_version1.0_#00000002/", "", "__substg1.0_370E001F", wide("multipart/signed"),
+			"__substg1.0_37010102", fmt.Sprintf("%-4096s", "Subject: one\n\ntwo")), "one two", Complete},
+		{"locked.doc", compoundOf("WordDocument", "\xec\xa5\xc1\x00\x00\x00\x00\x00\x00\x00\x00\x01"), "", Encrypted},
+		{"locked.ppt", compoundOf("PowerPoint Document", "", "Current User", "123456789012\xdf\xc4\xd1\xf3"), "", Encrypted},
 		{"locked.zip", locked, "", Encrypted},
 		{"renamed.docx", compoundOf("WordDocument", ""), "", AwaitsConverter},
 	} {
@@ -94,12 +100,15 @@ func FuzzContainers(f *testing.F) {
 	f.Add(mailWith("a.zip", zipOf(f, "a.txt", "one")))
 	f.Add(outlookMessage())
 	f.Add([]byte("II*\x00\x08\x00\x00\x00/Contents (a\\101) /Contents <61> /ObjStm stream\nx\x9c"))
+	f.Add([]byte("1 0 obj<</Filter/Standard/R 6/U<00>/UE(a)>>endobj/ID[(a)]\n<page w=\"1\">\n<line a>\n<word x=\"1\">a-</word>\n1 0 image 600 600"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, name := range []string{"a.msg", "a.zip", "a.tif"} {
 			if text, _ := readInPass(t, Direct, name, data); !utf8.ValidString(text) {
 				t.Errorf("%s: %q", name, text)
 			}
 		}
-		commentsOf(t, string(data))
+		_, _ = commentsOf(string(data))
+		_ = new(pdfWords).read(bytes.NewReader(data))
+		imagesByPage(string(data))
 	})
 }

@@ -14,11 +14,56 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 )
 
+// Converters is a set of the programs that read documents in the sandbox. Nodes exchange its values.
+type Converters uint8
+
+// The converters. LibreOffice's components are packaged separately.
+const (
+	Poppler Converters = 1 << iota
+	Writer
+	Calc
+	Impress
+	Tesseract
+)
+
+// Installed returns the converters of this machine. The first call looks for them.
+func Installed() Converters { return installed() }
+
+var installed = sync.OnceValue(func() (found Converters) {
+	const script = `for p in pdftotext tesseract; do ! command -v $p >/dev/null || echo $p; done; ` +
+		`office=$(command -v soffice) && ls "$(dirname "$(readlink -f "$office")")/../share/registry/"`
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	var output strings.Builder
+	_ = sandbox.Run(ctx, &output, nil, script) // package preview logs why the sandbox does not work
+	for converter, name := range map[Converters]string{
+		Poppler: "pdftotext", Writer: "writer.xcd", Calc: "calc.xcd", Impress: "impress.xcd", Tesseract: "tesseract",
+	} {
+		if slices.Contains(strings.Fields(output.String()), name) {
+			found |= converter
+		}
+	}
+	return found
+})
+
+// converter returns the one that a format may need, or 0.
+func (f Format) converter() Converters {
+	return [...]Converters{PDF: Poppler, LegacyWord: Writer, LegacyExcel: Calc, LegacyPowerPoint: Impress, TIFF: Tesseract}[f]
+}
+
 const (
 	maxConverted   = 256 << 20 // bytes of a file that needs a converter
 	maxConversions = 200       // of the files in an archive or a message
-	convertTimeout = 2 * time.Minute
 )
+
+// A script runs a converter on the file "in". It passes the exit code of a converter that fails to the function fail.
+type script struct {
+	text       string
+	cpuSeconds int
+	timeout    time.Duration
+}
+
+func conversionScript(text string) script { return script{text, 20, 2 * time.Minute} }
 
 // A script reports a document's fault with these exit codes. Any other failure is the sandbox's.
 const (
@@ -27,82 +72,65 @@ const (
 	exitLimit     = 72
 )
 
-// scriptStart limits the CPU time, and defines fail for a converter's exit code. The shell adds 128 to a signal's number.
-const scriptStart = `ulimit -t 20; fail() { [ $1 -ne 137 ] || exit 72; exit 70; }; cat >in || exit; `
+// scriptStart limits the CPU time, and defines fail. The shell adds 128 to a signal's number.
+const scriptStart = `ulimit -t %d; fail() { [ $1 -ne 137 ] || exit 72; exit 70; }; cat >in || exit; `
 
 // ErrTimeout means that a converter did not finish, although it stayed within its CPU time.
 var ErrTimeout = fmt.Errorf("%w: timed out", errSandbox)
-
-// installed lists the converters. LibreOffice's components are packaged separately.
-var installed = sync.OnceValue(func() []string {
-	const script = `for p in pdftotext tesseract; do ! command -v $p >/dev/null || echo $p; done; ` +
-		`office=$(command -v soffice) && ls "$(dirname "$(readlink -f "$office")")/../share/registry/"`
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	var found strings.Builder
-	_ = sandbox.Run(ctx, &found, nil, script) // package preview logs why the sandbox does not work
-	return strings.Fields(found.String())
-})
-
-// CanRead reports whether a format is supported, and this machine has the converter that it needs.
-func (f Format) CanRead() bool {
-	return f != Unsupported && (f.converter() == "" || slices.Contains(installed(), f.converter()))
-}
-
-func (f Format) converter() string {
-	return [...]string{PDF: "pdftotext", LegacyWord: "writer.xcd", LegacyExcel: "calc.xcd", LegacyPowerPoint: "impress.xcd", TIFF: "tesseract"}[f]
-}
 
 func (r *reader) readConverted(ctx context.Context, format Format, file *io.SectionReader) error {
 	switch r.conversions++; {
 	case r.Pass == Direct:
 		r.postpone(Conversion)
 		return nil
-	case !format.CanRead():
+	case r.Converters&format.converter() == 0:
 		return errNoConverter
 	case r.conversions > maxConversions:
 		return errLimit
 	case format == PDF:
 		return r.readPDF(ctx, file)
 	}
-	return r.readLegacy(ctx, format, file)
+	return r.readWithLibreOffice(ctx, format, file)
 }
 
-// readLegacy converts to flat OpenDocument, and removes the lines of embedded images.
-func (r *reader) readLegacy(ctx context.Context, format Format, file *io.SectionReader) error {
-	const script = `nice -n 5 soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to "$1" in >/dev/null && ` +
-		`LC_ALL=C grep -avE '^ *[A-Za-z0-9+/]{72}$' "in.$1" || fail $?`
+// readWithLibreOffice converts to flat OpenDocument, and removes the lines of embedded images.
+func (r *reader) readWithLibreOffice(ctx context.Context, format Format, file *io.SectionReader) error {
+	s := conversionScript(`nice -n 5 soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to "$1" in ` +
+		`>/dev/null && LC_ALL=C grep -avE '^ *[A-Za-z0-9+/]{72}$' "in.$1" || fail $?`)
 	target := map[Format]string{LegacyWord: "fodt", LegacyExcel: "fods", LegacyPowerPoint: "fodp"}[format]
-	r.xml.reset()
-	return convert(ctx, file, script, target, r.xml.readPart)
+	return s.run(ctx, file, func(output io.Reader) error { return r.newXMLReader().readPart(ctx, output) }, target)
 }
 
-// convert runs a script on a file, and passes its output to consume.
-func convert(ctx context.Context, file *io.SectionReader, script, arg string, consume func(io.Reader) error) error {
+// run runs the script on a file, and passes its output to consume, which must read all of it or fail.
+func (s script) run(ctx context.Context, file *io.SectionReader, consume func(io.Reader) error, args ...string) error {
 	if file.Size() > maxConverted {
 		return errLimit
 	}
-	ctx, cancel := context.WithTimeout(ctx, convertTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	r, w := io.Pipe()
 	defer r.Close()
 	finished := make(chan error, 1)
 	go func() {
 		defer w.Close()
-		finished <- sandbox.Run(ctx, w, io.NewSectionReader(file, 0, file.Size()), scriptStart+script, arg)
+		text := fmt.Sprintf(scriptStart, s.cpuSeconds) + s.text
+		finished <- sandbox.Run(ctx, w, io.NewSectionReader(file, 0, file.Size()), text, args...)
 	}()
-	if err := consume(r); err != nil {
+	if err := consume(r); err != nil && ctx.Err() == nil { // after a timeout, the output is merely cut off
 		cancel()
 		r.Close()
 		<-finished
 		return err
 	}
 
+	r.Close()
 	err, code := <-finished, 0
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		code = exit.ExitCode()
 	}
 	switch {
+	case ctx.Err() != nil:
+		return ErrTimeout
 	case err == nil:
 		return nil
 	case code == exitDamaged:
@@ -111,8 +139,6 @@ func convert(ctx context.Context, file *io.SectionReader, script, arg string, co
 		return errEncrypted
 	case code == exitLimit:
 		return errLimit
-	case ctx.Err() != nil:
-		return ErrTimeout
 	}
 	return fmt.Errorf("%w: %w", errSandbox, err)
 }

@@ -4,6 +4,8 @@ package extract
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,52 +13,87 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/internal/drive/search/searchtest"
 )
 
-func TestDocumentsSavedByLibreOffice(t *testing.T) {
-	const sentence = "Devis été für Müller"
-	const slides = `<?xml version="1.0"?><office:document xmlns:office="URN:office:1.0" xmlns:draw="URN:drawing:1.0" xmlns:text="URN:text:1.0"
-		office:mimetype="application/vnd.oasis.opendocument.presentation"><office:body><office:presentation><draw:page>
-		<draw:frame><draw:text-box><text:p>` + sentence + `</text:p></draw:text-box></draw:frame>
-		</draw:page></office:presentation></office:body></office:document>`
-	dir := t.TempDir()
-	save := func(source, content, target string) (string, Outcome) {
-		must.OK(t, os.WriteFile(filepath.Join(dir, source), []byte(content), 0o600))
-		cmd := exec.CommandContext(t.Context(), "soffice", "-env:UserInstallation=file://"+dir, "--headless", "--convert-to", target, source)
-		if source == "a.csv" {
-			cmd.Args = append(cmd.Args, "--infilter=CSV:44,34,76")
-		}
-		cmd.Dir = dir
-		must.OK(t, cmd.Run())
-		name, _, _ := strings.Cut("a."+target, ":")
-		data, err := os.ReadFile(filepath.Join(dir, name))
-		must.OK(t, err)
-		return readBytes(t, name, data)
+func TestAllConvertersAreFound(t *testing.T) {
+	if want := Poppler | Writer | Calc | Impress | Tesseract; Installed() != want {
+		t.Errorf("found %b, want %b", Installed(), want)
 	}
-	for _, c := range [][3]string{
-		{"a.txt", "\ufeff" + sentence, "pdf docx odt doc rtf"},
-		{"a.csv", "\ufeff" + sentence, "xlsx ods xls"},
-		{"a.fodp", strings.ReplaceAll(slides, "URN", "urn:oasis:names:tc:opendocument:xmlns"), "pptx odp ppt"},
-	} {
-		for target := range strings.FieldsSeq(c[2]) {
-			if !FormatOf("a." + target).CanRead() {
-				t.Errorf("%s: the converter is not detected", target)
+}
+
+// shell runs commands in the office's folder, and returns what they print.
+func (o office) shell(commands string) []byte {
+	cmd := exec.CommandContext(o.t.Context(), "sh", "-ec", commands)
+	cmd.Dir = o.dir
+	return must.Value[[]byte](o.t)(cmd.Output())
+}
+
+func TestOnlyLibreOfficeTellsWhetherAWorkbookNeedsAPassword(t *testing.T) {
+	t.Parallel()
+	workbook := newOffice(t, "a.csv", "budget").save("a.csv", "xls")
+	firstRecord := bytes.Index(workbook, []byte("\x09\x08\x10\x00\x00\x06"))
+	copy(workbook[firstRecord+20:], "\x2f\x00") // FilePass
+	for pass, want := range map[Pass]Outcome{Direct: AwaitsConverter, Conversion: Encrypted} {
+		if text, outcome := readInPass(t, pass, "a.xls", workbook); outcome != want || text != "" {
+			t.Errorf("pass %d: %q, outcome %d; want %d", pass, text, outcome, want)
+		}
+	}
+}
+
+func TestLargeOlderFileIsLeftToLibreOffice(t *testing.T) {
+	t.Parallel()
+	data := newOffice(t, "a.txt", "\ufeffDevis été").save("a.txt", "doc")
+	r := &reader{Options: Options{Pass: Conversion, Converters: Installed(), Yield: context.Context.Err}, held: maxHeld}
+	must.OK(t, r.read(t.Context(), LegacyWord, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))))
+	if text := strings.TrimSpace(string(r.out.text)); text != "Devis été" || r.conversions != 1 {
+		t.Errorf("got %q from %d conversions", text, r.conversions)
+	}
+}
+
+func TestProtectedPDFs(t *testing.T) {
+	t.Parallel()
+	const comment = `/Annots[<</Type/Annot/Subtype/Text/Rect[0 0 9 9]/Contents(Ask M\374ller)>>]/MediaBox`
+	o := newOffice(t, "a.pdf", strings.Replace(searchtest.PDF("Contract"), "/MediaBox", comment, 1))
+	for _, method := range []string{"40", "128 --use-aes=n", "128 --use-aes=y", "128 --use-aes=y --cleartext-metadata", "256 --force-R5", "256"} {
+		encrypt := func(password, objectStreams string) []byte {
+			return o.shell("qpdf --no-warn --warning-exit-0 --allow-weak-crypto --object-streams=" + objectStreams +
+				" --encrypt '" + password + "' owner " + method + " -- a.pdf -")
+		}
+		for _, objectStreams := range []string{"disable", "generate"} {
+			if text, outcome := readBytes(t, "a.pdf", encrypt("", objectStreams)); text != "Contract Ask Müller" || outcome != Complete {
+				t.Errorf("restricted with %s, object streams %s: %q, outcome %d", method, objectStreams, text, outcome)
 			}
-			if text, outcome := save(c[0], c[1], target); !strings.Contains(text, sentence) || outcome != Complete {
-				t.Errorf("%s: %q, outcome %d", target, text, outcome)
-			}
+		}
+		if _, outcome := readBytes(t, "a.pdf", encrypt("secret", "disable")); outcome != Encrypted {
+			t.Errorf("a password with %s has outcome %d", method, outcome)
 		}
 	}
 	if _, outcome := readBytes(t, "a.pdf", []byte("%PDF-1.7 and no more")); outcome != Damaged {
 		t.Errorf("a truncated PDF has outcome %d", outcome)
 	}
-	word := must.Value[[]byte](t)(os.ReadFile(filepath.Join(dir, "a.doc")))
-	word[bytes.Index(word, []byte("\xec\xa5"))+11] |= 1 // fEncrypted
-	if _, outcome := readBytes(t, "a.doc", word); outcome != Encrypted {
-		t.Errorf("a .doc with a password has outcome %d", outcome)
-	}
-	const locked = `pdf:writer_pdf_Export:{"EncryptFile":{"type":"boolean","value":"true"},"DocumentOpenPassword":{"type":"string","value":"x"}}`
-	if _, outcome := save("a.txt", sentence, locked); outcome != Encrypted {
-		t.Errorf("a PDF with a password has outcome %d", outcome)
+}
+
+func TestScansAreRecognised(t *testing.T) {
+	t.Parallel()
+	const line = "Please deliver the scaffolding to our yard in Leeds before Monday"
+	o := newOffice(t, "a.pdf", searchtest.PDF(line, line, line, line, line, line))
+	stamp := strings.Repeat("Signed electronically. ", 2)
+	must.OK(t, os.WriteFile(filepath.Join(o.dir, "stamp.pdf"), []byte(searchtest.PDF(stamp, stamp, stamp)), 0o600))
+	o.shell("pdftoppm -tiff -gray -singlefile a.pdf a; tiff2pdf -z -o scan.pdf a.tif")
+	for _, c := range []struct {
+		name, commands string
+		before         Outcome
+	}{
+		{"upside down", "qpdf --rotate=180 scan.pdf -", Scanned},
+		{"stamped", "qpdf --no-warn --warning-exit-0 scan.pdf --overlay stamp.pdf -- -", PartlyScanned},
+	} {
+		pdf := o.shell(c.commands)
+		if _, outcome := readBytes(t, "a.pdf", pdf); outcome != c.before {
+			t.Errorf("%s: outcome %d before the recognition, want %d", c.name, outcome, c.before)
+		}
+		if text, outcome := readInPass(t, Recognition, "a.pdf", pdf); !strings.Contains(text, line) || outcome != Complete {
+			t.Errorf("%s: %q, outcome %d", c.name, text, outcome)
+		}
 	}
 }

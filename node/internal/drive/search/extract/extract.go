@@ -25,8 +25,9 @@ var (
 
 // Options control one reading.
 type Options struct {
-	Pass Pass
-	// Yield, if set, is called before each contained file and scanned page, and may wait. It fails only if its context has ended.
+	Pass       Pass
+	Converters Converters // those that may be used
+	// Yield, if set, is called between the steps of a long reading, and may wait. It fails only if its context has ended.
 	Yield func(context.Context) error
 }
 
@@ -34,12 +35,12 @@ type Options struct {
 type reader struct {
 	Options
 	out textBuilder
-	xml xmlReader
 
 	postponed Pass  // the first later pass that would add text; Direct if there is none
 	skipped   error // the first reason why a part was not read
 
 	depth, members, held, unpacked, conversions, scannedPages int // for the limits
+	xmlBytes                                                  int64
 }
 
 // Read returns a document's text as valid UTF-8, with single spaces. An error is not the document's fault, so a later
@@ -47,7 +48,6 @@ type reader struct {
 func Read(ctx context.Context, format Format, file io.ReaderAt, size int64, options Options) (string, Outcome, error) {
 	source := &watchedReader{ReaderAt: file}
 	r := &reader{Options: options}
-	r.xml = xmlReader{out: &r.out, remaining: maxXML}
 	if r.Yield == nil {
 		r.Yield = context.Context.Err
 	}
@@ -80,14 +80,18 @@ func (r *reader) outcome(hasText bool) Outcome {
 		return Encrypted
 	case errors.Is(err, errNoConverter):
 		return NoConverter
-	case hasText:
-		return Partial
-	case errors.Is(err, errLimit):
-		return TooLarge
-	case errors.Is(err, errUnsupported):
-		return UnsupportedParts
 	}
-	return Damaged
+
+	whole, part := Damaged, PartlyDamaged
+	if errors.Is(r.skipped, errLimit) {
+		whole, part = TooLarge, Partial
+	} else if errors.Is(r.skipped, errUnsupported) {
+		whole, part = UnsupportedParts, PartlyUnsupported
+	}
+	if hasText {
+		return part
+	}
+	return whole
 }
 
 func (r *reader) skip(reason error) { r.skipped = cmp.Or(r.skipped, reason) }
@@ -110,7 +114,7 @@ func (r *reader) read(ctx context.Context, format Format, file *io.SectionReader
 	case format == PDF && bytes.Contains(start, []byte("%PDF-")):
 		return r.readConverted(ctx, format, file)
 	case bytes.HasPrefix(start, []byte("PK\x03\x04")):
-		return r.xml.readOffice(file)
+		return r.readOffice(ctx, file)
 	case bytes.HasPrefix(start, []byte("\xd0\xcf\x11\xe0")) && format != PDF:
 		return r.readCompound(ctx, format, file)
 	case format == Mail:
@@ -121,6 +125,15 @@ func (r *reader) read(ctx context.Context, format Format, file *io.SectionReader
 		return r.readConverted(ctx, format, file)
 	}
 	return readText(&r.out, file, true) // web applications export HTML and CSV as .doc and .xls
+}
+
+// readUpTo returns errLimit together with the start of a longer input.
+func readUpTo(r io.Reader, limit int) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	if len(data) > limit {
+		return data[:limit], errLimit
+	}
+	return data, err
 }
 
 // A watchedReader remembers a failure of the storage, which a parser would report as damage.

@@ -22,7 +22,7 @@ func readBytes(t *testing.T, name string, data []byte) (string, Outcome) {
 
 func readInPass(t *testing.T, pass Pass, name string, data []byte) (string, Outcome) {
 	t.Helper()
-	text, outcome, err := Read(t.Context(), FormatOf(name), bytes.NewReader(data), int64(len(data)), Options{Pass: pass})
+	text, outcome, err := Read(t.Context(), FormatOf(name), bytes.NewReader(data), int64(len(data)), Options{Pass: pass, Converters: Installed()})
 	must.OK(t, err)
 	return text, outcome
 }
@@ -77,9 +77,13 @@ func TestTextAndOutcome(t *testing.T) {
 		{"runs.docx", zipOf(t, "word/document.xml", word, "word/footnotes.xml", "<p><t>note</t></p>"), "Mietvertrag two note", Complete},
 		{"cells.xlsx", zipOf(t, "xl/worksheets/sheet1.xml", `<c t="s"><v>7</v></c><c><f>A1</f><v>815</v></c>`), "815", Complete},
 		{"a.html", []byte("<style>p{}</style><td>o<b>ne</b><td>&lt;two&gt;<script>x</script>"), "one <two>", Complete},
+		{"formula.html", []byte("H<sub>2</sub>O on the 1<sup>st</sup>"), "H2O on the 1st", Complete},
+		{"backslashes.docx", zipOf(t, `word\document.xml`, "<t>one</t>"), "one", Complete},
+		{"master.pptx", zipOf(t, "ppt/slides/slide1.xml", "<sp><ph/><t>one</t></sp>",
+			"ppt/slideMasters/slideMaster1.xml", "<sp><ph/><t>Click</t></sp><sp><p><t>Confidential</t></p></sp>"), "one Confidential", Complete},
 		{"export.xls", []byte("<table><td>one<td>two"), "one two", Complete},
 		{"controls.txt", []byte("a\x1b[2J\u202eb"), "a [2Jb", Complete},
-		{"cut.docx", zipOf(t, "word/document.xml", "<t>start</t><"), "start", Partial},
+		{"cut.docx", zipOf(t, "word/document.xml", "<t>start</t><"), "start", PartlyDamaged},
 		{"empty.pdf", nil, "", Complete},
 		{"scan.html", []byte("<img>"), "", NoText},
 		{"binary.txt", make([]byte, 100), "", Damaged},
@@ -112,6 +116,9 @@ func TestStorageFailureIsNotDamage(t *testing.T) {
 func FuzzRead(f *testing.F) {
 	f.Add([]byte("<meta charset=gbk><text:p>\xba\xcf\xcd\xac</text:p>"))
 	f.Add(zipOf(f, "content.xml", "<text:p>one<text:s/>two</text:p>"))
+	f.Add([]byte(docxNumbering + docxText))
+	f.Add([]byte(`<text:list-style name="a"><text:list-level-style-number level="1" num-format="i" display-levels="1"/>` +
+		`<text:list style-name="a"><text:list-item start-value="3"><text:p>one</text:p><si><t>a</t></si><c t="s"><v>0</v></c>`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for name, data := range map[string][]byte{"a.txt": data, "a.html": data, "a.docx": data, "a.odt": zipOf(t, "content.xml", string(data))} {
 			if text, _ := readInPass(t, Direct, name, data); !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\n\x1b") {

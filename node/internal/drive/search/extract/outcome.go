@@ -1,28 +1,30 @@
 package extract
 
-// An Outcome says how much of a document could be read. Nodes store and exchange its values.
+// An Outcome says how much of a document could be read, and why no more. Nodes store and exchange its values.
 type Outcome uint8
 
 // The outcomes. Those after TooLarge are unknown to release 0.4.0.
 const (
 	NotRead Outcome = iota
 	Complete
-	Partial
+	Partial // the rest exceeds a limit
 	NoText
-	Encrypted
+	Encrypted // or a file that it contains is
 	Damaged
 	TooLarge
-	NoConverter      // for the files that it contains
+	NoConverter      // for a file that it contains
 	UnsupportedParts // it contains only such documents
 	AwaitsConverter  // it may have some text already
 	Scanned
 	PartlyScanned
+	PartlyDamaged
+	PartlyUnsupported
 
-	MaxOutcome = PartlyScanned
+	MaxOutcome = PartlyUnsupported
 )
 
-// A Pass limits the programs that a reading may use. A document that needs more is read again by a later pass, so that slow work
-// delays no quick work.
+// A Pass limits the programs that a reading may use. A document that needs more is read again by a later pass, so that
+// slow work delays no quick work.
 type Pass int
 
 // The passes, in order.
@@ -33,17 +35,38 @@ const (
 	Finished
 )
 
-// NextPass returns the pass that a document needs, and whether this machine has the programs for it.
-func NextPass(format Format, soFar Outcome) (next Pass, canRun bool) {
-	switch next = soFar.nextPass(); {
-	case next == Finished, format == Unsupported:
-		return Finished, false
-	case next == Recognition, format == TIFF:
-		return Recognition, TIFF.CanRead()
-	case format.converter() != "":
-		return Conversion, format.CanRead()
+// A Progress says how far a document has been read.
+type Progress struct {
+	Format  Format
+	Outcome Outcome
+}
+
+// NextPass returns the pass that the document needs.
+func (p Progress) NextPass() Pass {
+	switch {
+	case p.Format == Unsupported:
+		return Finished
+	case p.Outcome == NotRead && p.Format == PDF:
+		return Conversion
+	case p.Outcome == NotRead && p.Format == TIFF:
+		return Recognition
 	}
-	return next, next == Direct || len(installed()) > 0
+	return p.Outcome.nextPass()
+}
+
+// CanContinue reports whether there is a next pass, and a machine with the given converters can run it.
+func (p Progress) CanContinue(with Converters) bool {
+	own := p.Format.converter()
+	switch next := p.NextPass(); {
+	case next == Conversion && own == 0: // an archive or a message
+		return with&^Tesseract != 0
+	case next == Conversion, next == Recognition && p.Format == TIFF:
+		return with&own != 0
+	case next == Recognition:
+		return with&Tesseract != 0 && with&Poppler != 0
+	default:
+		return next == Direct
+	}
 }
 
 func (o Outcome) nextPass() Pass {

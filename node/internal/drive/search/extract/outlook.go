@@ -15,7 +15,7 @@ const (
 
 	propSubject, propSenderName, propSenderAddress, propTo, propCc = "0037", "0C1A", "5D01", "0E04", "0E03"
 	propBody, propHTML, propRTF                                    = "1000", "1013", "1009"
-	propFileName, propShortFileName, propData                      = "3707", "3704", "3701"
+	propFileName, propShortFileName, propData, propMediaType       = "3707", "3704", "3701", "370E"
 
 	typeUnicode, typeANSI, typeBinary, typeMessage = "001F", "001E", "0102", "000D"
 )
@@ -29,39 +29,49 @@ func (r *reader) readOutlook(ctx context.Context, c compoundFile, dir string) er
 	}
 	body := r.textProperty(c, dir, propBody)
 	err := r.out.addField(body)
-	switch html := c[dir+propertyStream+propHTML+typeBinary]; {
+	switch html := c.entry(dir + propertyStream + propHTML + typeBinary); {
 	case body != "":
 	case html != nil:
 		err = r.readMember(ctx, "", HTML, func() (io.Reader, error) { return html, nil })
-	case c[dir+propertyStream+propRTF+typeBinary] != nil:
+	case c.entry(dir+propertyStream+propRTF+typeBinary) != nil:
 		r.skip(errUnsupported)
 	}
 
-	for n := 0; err == nil; n++ {
-		attachment := fmt.Sprintf("%s__attach_version1.0_#%08X", dir, n)
-		if c[attachment] == nil {
-			break
+	// The numbers may have gaps.
+	for n := 0; n <= maxMembers && err == nil; n++ {
+		if attachment := fmt.Sprintf("%s__attach_version1.0_#%08X", dir, n); c.entry(attachment) != nil {
+			err = r.readOutlookAttachment(ctx, c, attachment+"/")
 		}
-		err = r.readOutlookAttachment(ctx, c, attachment+"/")
 	}
 	return err
 }
 
 func (r *reader) readOutlookAttachment(ctx context.Context, c compoundFile, dir string) error {
 	data := dir + propertyStream + propData
-	if c[data+typeMessage] != nil {
+	if c.entry(data+typeMessage) != nil {
+		if r.members++; r.members > maxMembers {
+			return errLimit
+		}
 		return r.descend(func() error { return r.readOutlook(ctx, c, data+typeMessage+"/") })
 	}
 	name := cmp.Or(r.textProperty(c, dir, propFileName), r.textProperty(c, dir, propShortFileName))
-	if c[data+typeBinary] == nil { // a link to a file
+	if c.entry(data+typeBinary) == nil { // a link to a file
 		return r.out.addField(name)
 	}
-	return r.readMember(ctx, name, FormatOf(name), func() (io.Reader, error) { return c[data+typeBinary], nil })
+	format := FormatOf(name)
+	if strings.EqualFold(r.textProperty(c, dir, propMediaType), "multipart/signed") { // it holds the real attachments
+		format = Mail
+	}
+	const envelopedData = "\x2a\x86\x48\x86\xf7\x0d\x01\x07\x03" // the type of an encrypted S/MIME message
+	if strings.HasSuffix(name, ".p7m") && bytes.Contains(c.header(data+typeBinary, 32), []byte(envelopedData)) {
+		r.skip(errEncrypted)
+	}
+	return r.readMember(ctx, name, format, func() (io.Reader, error) { return c.entry(data + typeBinary), nil })
 }
 
 func (r *reader) textProperty(c compoundFile, dir, id string) string {
-	wide := c[dir+propertyStream+id+typeUnicode]
-	stream := cmp.Or(wide, c[dir+propertyStream+id+typeANSI])
+	wide := c.entry(dir + propertyStream + id + typeUnicode)
+	stream := cmp.Or(wide, c.entry(dir+propertyStream+id+typeANSI))
 	if stream == nil {
 		return ""
 	}

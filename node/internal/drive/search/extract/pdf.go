@@ -1,103 +1,132 @@
 package extract
 
 import (
-	"bytes"
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
-
-	"github.com/valise-mail/valise/internal/format/textmatch"
 )
 
-// pdfScript prints three sections that end with a zero byte: the text, the lines around each hyphen that ends one, and the
-// images. pdftotext removes those hyphens, except in raw mode, whose spacing and order are less reliable. Images matter only
-// if a page has hardly any text.
-const pdfScript = `nice -n 5 pdftotext -enc UTF-8 in text 2>errors || ` +
-	`{ code=$?; ! grep -q 'Incorrect password' errors || exit 71; fail $code; }; ` +
-	`tr -d '\0' <text; printf '\0'; nice -n 5 pdftotext -raw -enc UTF-8 in - | LC_ALL=C grep -a -A1 -e '-$'; printf '\0'; ` +
-	`! tr '\f\n' '\n ' <text | LC_ALL=C grep -aqvE ".{$1}" || nice -n 5 pdfimages -list in; printf '\0'`
+// pdfScript passes its arguments to pdftotext.
+const pdfScript = `nice -n 5 pdftotext -enc UTF-8 "$@" in - 2>errors || ` +
+	`{ code=$?; ! grep -q 'Incorrect password' errors || exit 71; fail $code; }`
 
+// imagesScript lists the images in ranges of pages.
+const imagesScript = `while [ $# -gt 0 ]; do nice -n 5 pdfimages -list -f $1 -l $2 in || fail $?; shift 2; done`
+
+// A page is a scan if it has an image, and no more text than a scanner or a signing service stamps on it.
 const (
-	minPageText = 64  // bytes; a scan may have a stamp or a page number
-	minScanSize = 500 // pixels in both directions
+	minScanPixels = 500 // in both directions
+	maxStamp      = 64  // bytes
+	// A longer stamp is accepted if the image fills a portrait page. Many slides have a picture as their background.
+	maxLongStamp    = 300
+	minScanCoverage = 0.8
 )
 
 func (r *reader) readPDF(ctx context.Context, file *io.SectionReader) error {
-	var output []byte
-	err := convert(ctx, file, pdfScript, strconv.Itoa(minPageText), func(printed io.Reader) error {
-		if output, _ = io.ReadAll(io.LimitReader(printed, maxSource+1)); len(output) > maxSource {
-			return errLimit
-		}
-		return nil
-	})
-	text, rest, _ := bytes.Cut(output, []byte{0})
-	hyphenated, images, _ := strings.Cut(string(rest), "\x00")
-	broken, scans := brokenWords(hyphenated), pagesWithScans(images)
+	var words pdfWords
+	textErr := conversionScript(pdfScript).run(ctx, file, words.read, "-bbox-layout")
+	if words.hasRightToLeft && textErr == nil {
+		textErr = conversionScript(pdfScript).run(ctx, file, words.replaceText)
+	}
+	scans, err := findScans(ctx, file, words.pages)
+	if errors.Is(textErr, errSandbox) || errors.Is(err, errSandbox) {
+		return errors.Join(textErr, err)
+	}
+	r.skip(err)
 
-	number := 0
-	for page := range bytes.SplitSeq(text, []byte{'\f'}) {
-		for word := range bytes.FieldsSeq(page) {
-			if err := r.out.addField(cmp.Or(broken[string(word)], string(word))); err != nil {
-				return err
-			}
+	for i, page := range words.pages {
+		if err := r.out.addField(string(page.text)); err != nil {
+			return err
 		}
-		if number++; len(page) < minPageText && scans[number] {
-			if err := r.recognise(ctx, file, pdfPageScript, number); err != nil {
+		if scans[i+1] {
+			if err := r.recognise(ctx, file, pdfPageScript, i+1); err != nil {
 				return err
 			}
 		}
 	}
-	if err != nil {
-		return err
+	if textErr != nil {
+		return textErr
 	}
 	return readPDFComments(&r.out, file)
 }
 
-// brokenWords maps the words that pdftotext has joined to a form that keeps both parts.
-func brokenWords(lines string) map[string]string {
-	words := map[string]string{}
-	var joined, kept string // the parts on the previous lines
-	for line := range strings.Lines(lines) {
-		fields := strings.Fields(line)
-		if len(fields) == 0 {
+// findScans returns the numbers of the pages that need recognition.
+func findScans(ctx context.Context, file *io.SectionReader, pages []pdfPage) (map[int]bool, error) {
+	scans := map[int]bool{}
+	if !slices.ContainsFunc(pages, func(p pdfPage) bool { return len(p.text) > 0 }) { // some printers turn text into curves
+		for i := range pages {
+			scans[i+1] = true
+		}
+		return scans, nil
+	}
+
+	// Listing a page's images is as slow as reading its text, and starting the program is as slow as a few pages.
+	const maxGap = 5
+	var ranges []string
+	last := -maxGap
+	for i, page := range pages {
+		if len(page.text) >= page.maxStamp() {
 			continue
 		}
-		if joined != "" {
-			mark := "-"
-			if first, _ := utf8.DecodeRuneInString(fields[0]); unicode.IsLower(first) {
-				mark = textmatch.LineBreak
-			}
-			words[joined+fields[0]] = kept + mark + fields[0]
-			kept += mark
+		if number := strconv.Itoa(i + 1); i+1-last > maxGap {
+			ranges = append(ranges, number, number)
+		} else {
+			ranges[len(ranges)-1] = number
 		}
-		last, isBroken := strings.CutSuffix(fields[len(fields)-1], "-")
-		if len(fields) > 1 || !isBroken || len(joined) > 100 {
-			joined, kept = "", ""
-		}
-		if isBroken && last != "-" { // grep separates its groups with two hyphens
-			joined += last
-			kept += last
-		}
+		last = i + 1
 	}
-	return words
+	if len(ranges) == 0 {
+		return nil, nil
+	}
+	err := conversionScript(imagesScript).run(ctx, file, func(output io.Reader) error {
+		table, err := readUpTo(output, maxSource)
+		for number, images := range imagesByPage(string(table)) {
+			scans[number] = number >= 1 && number <= len(pages) && pages[number-1].isScan(images)
+		}
+		return err
+	}, ranges...)
+	return scans, err
 }
 
-// pagesWithScans reads the table of pdfimages, whose columns start with page, number, type, width and height.
-func pagesWithScans(table string) map[int]bool {
-	pages := map[int]bool{}
-	heights := map[int]int{} // some scanners store a page in strips
+func (p pdfPage) maxStamp() int {
+	if p.height > p.width {
+		return maxLongStamp
+	}
+	return maxStamp
+}
+
+func (p pdfPage) isScan(images pageImages) bool {
+	fillsPage := images.area >= minScanCoverage*p.width*p.height
+	return images.height >= minScanPixels && (len(p.text) < maxStamp || fillsPage && len(p.text) < p.maxStamp())
+}
+
+// pageImages adds up the wide images of a page, because some scanners store it in strips.
+type pageImages struct {
+	height int     // pixels
+	area   float64 // square points
+}
+
+// imagesByPage reads the table of pdfimages. Its columns start with the page, number, type, width and height, and end
+// with the two resolutions, the size and the ratio.
+func imagesByPage(table string) map[int]pageImages {
+	const pointsPerInch = 72
+	pages := map[int]pageImages{}
 	for line := range strings.Lines(table) {
 		var page, number, width, height int
 		var kind string
-		if _, err := fmt.Sscan(line, &page, &number, &kind, &width, &height); err == nil && width >= minScanSize {
-			heights[page] += height
-			pages[page] = heights[page] >= minScanSize
+		if _, err := fmt.Sscan(line, &page, &number, &kind, &width, &height); err != nil || width < minScanPixels {
+			continue
 		}
+		images, columns := pages[page], strings.Fields(line)
+		images.height += height
+		if resolution, _ := strconv.ParseFloat(columns[len(columns)-3], 64); resolution > 0 {
+			images.area += float64(width) * float64(height) * pointsPerInch * pointsPerInch / (resolution * resolution)
+		}
+		pages[page] = images
 	}
 	return pages
 }

@@ -1,27 +1,34 @@
 package extract
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"io"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // maxScannedPages is the number of pages that are recognised in one file.
 const maxScannedPages = 200
 
-// The scripts read the page whose number they get, in all installed languages.
+// The scripts read the page whose number they get, in all installed languages. With the data "osd", Tesseract also
+// turns a page that was scanned sideways or upside down.
 const (
-	tesseract = `OMP_THREAD_LIMIT=1 nice -n 19 tesseract "$image" - ` +
-		`-l "$(tesseract --list-langs | grep -vE '^osd$| ' | paste -sd+)"`
-	pdfPageScript  = `image=page.pgm; nice -n 19 pdftoppm -f $1 -l $1 -gray -scale-to 3500 -singlefile in page && ` + tesseract + ` || fail $?`
+	tesseract = `all=$(tesseract --list-langs | grep -v ' '); mode=3; ! echo "$all" | grep -qx osd || mode=1; ` +
+		`OMP_THREAD_LIMIT=1 nice -n 19 tesseract "$image" - --psm $mode -l "$(echo "$all" | grep -vx osd | paste -sd+)"`
+	pdfPageScript = `image=page.pgm; nice -n 19 pdftoppm -f $1 -l $1 -gray -scale-to 3500 -singlefile in page || fail $?; ` +
+		tesseract + ` || fail $?`
 	tiffPageScript = `image=in; ` + tesseract + ` -c tessedit_page_number=$(($1 - 1)) || fail $?`
 )
 
+// recognitionScript allows for several languages, and for the lowest priority on a busy machine.
+func recognitionScript(text string) script { return script{text, 120, 30 * time.Minute} }
+
 // recognise adds the text of one scanned page. A page that cannot be read does not affect the others.
-func (r *reader) recognise(ctx context.Context, file *io.SectionReader, script string, page int) error {
+func (r *reader) recognise(ctx context.Context, file *io.SectionReader, scriptText string, page int) error {
 	if r.Pass < Recognition {
 		r.postpone(Recognition)
 		return nil
@@ -33,13 +40,16 @@ func (r *reader) recognise(ctx context.Context, file *io.SectionReader, script s
 	if err := r.Yield(ctx); err != nil {
 		return err
 	}
-	err := convert(ctx, file, script, strconv.Itoa(page), func(printed io.Reader) error {
-		text, _ := io.ReadAll(io.LimitReader(printed, MaxText))
-		if len(text) == MaxText {
-			return errLimit
+	err := recognitionScript(scriptText).run(ctx, file, func(output io.Reader) error {
+		lines, err := readUpTo(output, MaxText)
+		var text []byte
+		for line := range strings.Lines(string(lines)) {
+			if line = strings.TrimSpace(line); line != "" {
+				text = continueLine(text, line)
+			}
 		}
-		return r.out.addField(strings.ReplaceAll(string(text), "-\n", "-"))
-	})
+		return cmp.Or(r.out.addField(string(text)), err)
+	}, strconv.Itoa(page))
 	if errors.Is(err, errSandbox) {
 		return err
 	}

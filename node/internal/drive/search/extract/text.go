@@ -34,7 +34,8 @@ func readText(out *textBuilder, file *io.SectionReader, isHTML bool) error {
 }
 
 // inlineTags may start or end within a word.
-var inlineTags = strings.Fields("a abbr b big code em font i ins mark s small span strong tt u wbr")
+var inlineTags = strings.Fields("a abbr b bdi bdo big cite code del dfn em font i ins kbd label mark nobr q s samp small span " +
+	"strike strong sub sup time tt u var wbr")
 
 func readHTML(out *textBuilder, data []byte) error {
 	tokens := html.NewTokenizer(bytes.NewReader(data))

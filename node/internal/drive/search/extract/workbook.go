@@ -1,80 +1,121 @@
 package extract
 
 import (
-	"encoding/xml"
+	"cmp"
+	"maps"
 	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 )
 
-// Excel's own limits are lower.
+// Excel's own limits are lower, except that of the strings.
 const (
 	maxNumberFormats = 1000
 	maxFormatLength  = 1024
 	maxCellStyles    = 1 << 16
+	maxSharedStrings = 1 << 20
 )
 
-// A workbook tracks the elements of an Excel file that decide how text is shown. Its styles must be read before its sheets.
+// A workbook adds the cells of a .xlsx or .xls file as Excel displays them. Its formats, styles and shared strings must
+// be defined first.
 type workbook struct {
-	formats   map[string]numberFormat // by ID
-	styles    []numberFormat
-	dayOffset float64
+	out *textBuilder
 
-	element      string // the last one that was opened
-	isCellStyles bool   // other lists have xf elements too
-	isNumber     bool   // the current cell
-	style        int
+	formats  map[int]numberFormat
+	styles   []numberFormat
+	calendar calendar
+
+	strings    textBuilder
+	stringEnds []int32
+	isUsed     []bool
+	err        error // errLimit if some strings were dropped
 }
 
-func (w *workbook) start(e xml.StartElement) {
+func newWorkbook(out *textBuilder) *workbook {
+	return &workbook{out: out, formats: map[int]numberFormat{}, calendar: calendar{otherNames: map[string]bool{}}}
+}
+
+func (w *workbook) countFrom1904(is1904 bool) {
 	const days1900To1904 = 1462
-	switch w.element = e.Name.Local; w.element {
-	case "styleSheet":
-		w.formats = map[string]numberFormat{}
-		for id, code := range builtInFormats {
-			w.formats[id] = parseNumberFormat(code)
-		}
-	case "numFmt":
-		if id, code := attribute(e, "numFmtId"), attribute(e, "formatCode"); w.formats != nil && len(w.formats) < maxNumberFormats && len(id+code) < maxFormatLength {
-			w.formats[id] = parseNumberFormat(code)
-		}
-	case "cellXfs", "cellStyleXfs":
-		w.isCellStyles = w.element == "cellXfs"
-	case "xf":
-		if w.isCellStyles && len(w.styles) < maxCellStyles {
-			w.styles = append(w.styles, w.formats[attribute(e, "numFmtId")])
-		}
-	case "workbookPr":
-		if from1904, _ := strconv.ParseBool(attribute(e, "date1904")); from1904 {
-			w.dayOffset = days1900To1904
-		}
-	case "c":
-		kind := attribute(e, "t")
-		w.isNumber = kind == "" || kind == "n"
-		w.style, _ = strconv.Atoi(attribute(e, "s"))
-	case "chartSpace":
-		w.isNumber = false
+	if is1904 {
+		w.calendar.dayOffset = days1900To1904
 	}
+}
+
+func (w *workbook) defineFormat(id int, code string) {
+	if len(w.formats) < maxNumberFormats && len(code) < maxFormatLength {
+		w.formats[id] = parseNumberFormat(code)
+	}
+}
+
+func (w *workbook) defineStyle(formatID int) {
+	if w.formats[formatID] == nil && builtInFormats[formatID] != "" {
+		w.formats[formatID] = parseNumberFormat(builtInFormats[formatID])
+	}
+	if len(w.styles) < maxCellStyles {
+		w.styles = append(w.styles, w.formats[formatID])
+	}
+}
+
+// defineString ends a shared string, whose first parts may have been passed to extendString.
+func (w *workbook) defineString(rest string) {
+	if len(w.stringEnds) == maxSharedStrings {
+		w.err = errLimit
+		return
+	}
+	w.extendString([]byte(rest))
+	w.stringEnds, w.isUsed = append(w.stringEnds, int32(len(w.strings.text))), append(w.isUsed, false)
+}
+
+func (w *workbook) extendString(part []byte) { w.err = cmp.Or(w.err, w.strings.add(part)) }
+
+// addSharedString stops repeating strings in a large workbook, which would otherwise reach MaxText much sooner.
+func (w *workbook) addSharedString(n int) error {
+	if n < 0 || n >= len(w.stringEnds) || w.isUsed[n] && len(w.out.text) > MaxText/16 {
+		return nil
+	}
+	w.isUsed[n] = true
+	start := int32(0)
+	if n > 0 {
+		start = w.stringEnds[n-1]
+	}
+	return w.out.addField(string(w.strings.text[start:w.stringEnds[n]]))
+}
+
+func (w *workbook) addNumber(value float64, style int) error {
+	var format numberFormat
+	if style >= 0 && style < len(w.styles) {
+		format = w.styles[style]
+	}
+	return w.out.addField(format.show(value, w.calendar))
+}
+
+func (w *workbook) addBoolean(value bool) error {
+	if value {
+		return w.out.addField("TRUE")
+	}
+	return w.out.addField("FALSE")
 }
 
 // headerCode matches a font, a colour, a size or a field in a sheet's header or footer.
 var headerCode = regexp.MustCompile(`&("[^"]*"|K[0-9A-Fa-f+-]{6}|\d+|.)`)
 
-// show returns the character data of the current element as Excel displays it.
-func (w *workbook) show(data []byte) []byte {
-	if strings.HasSuffix(w.element, "Header") || strings.HasSuffix(w.element, "Footer") {
-		return headerCode.ReplaceAll(data, []byte(" "))
+func (w *workbook) addHeader(text string) error {
+	return w.out.addField(headerCode.ReplaceAllStringFunc(text, func(code string) string {
+		switch {
+		case code == "&&":
+			return "&"
+		case len(code) == 2 && strings.Contains("LCRPNDTFAZG", code[1:]): // a section or a field
+			return " "
+		}
+		return ""
+	}))
+}
+
+// finish adds the names that readers in other countries see in the workbook's dates.
+func (w *workbook) finish() error {
+	if len(w.calendar.otherNames) == 0 {
+		return w.err
 	}
-	if w.element != "v" || !w.isNumber {
-		return data
-	}
-	value, err := strconv.ParseFloat(string(data), 64)
-	if err != nil {
-		return data
-	}
-	var format numberFormat
-	if w.style >= 0 && w.style < len(w.styles) {
-		format = w.styles[w.style]
-	}
-	return []byte(format.show(value, w.dayOffset))
+	return cmp.Or(w.out.addField(strings.Join(slices.Sorted(maps.Keys(w.calendar.otherNames)), " ")), w.err)
 }

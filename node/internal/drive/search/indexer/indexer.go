@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -37,12 +38,13 @@ type Indexer struct {
 	lanes       [extract.Finished]*lane
 	recognising sync.Mutex // one document at a time
 	timeouts    timeouts
+	abilities   atomic.Pointer[Abilities]
 }
 
 // Init prepares the index without reading it. It must precede garbage collection.
 func (x *Indexer) Init(context.Context) error {
 	for pass := range extract.Finished {
-		x.lanes[pass] = &lane{Indexer: x, pass: pass, changed: make(chan struct{}, 1), scanDue: make(chan struct{}, 1)}
+		x.lanes[pass] = newLane(x, pass)
 	}
 	x.Index = textindex.Index{
 		FS: x.Cluster.FS, Dir: x.Dir, Secret: x.Cluster.Identity.Key.Seed(), Exists: x.shouldKeep,
@@ -57,6 +59,9 @@ func (x *Indexer) Init(context.Context) error {
 // Start starts the jobs.
 func (x *Indexer) Start(context.Context) error {
 	jobs := x.Cluster.Lifecycle
+	jobs.StartJob(lifecycle.Job{
+		Name: "follow the nodes' converters", AtStart: true, Every: cluster.ProbeInterval, Run: x.updateAbilities,
+	})
 	if x.Disabled {
 		jobs.StartJob(lifecycle.Job{
 			Name: "delete the search index", AtStart: true, Retry: backoff.Policy{First: time.Hour}, Run: x.Prune,
@@ -72,13 +77,6 @@ func (x *Indexer) Start(context.Context) error {
 		l.start()
 	}
 	return nil
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // IsEnabled reports whether this node indexes contents. A witness must not store any.
@@ -116,8 +114,8 @@ func KeyOf(e drivetree.Entry) textindex.Key {
 }
 
 // firstPass rejects most other entries without decoding them, since an entry's key ends in its name.
-func firstPass(key []byte) (extract.Pass, bool) {
-	return extract.NextPass(extract.FormatOf(string(key)), extract.NotRead)
+func firstPass(key []byte) extract.Pass {
+	return extract.Progress{Format: extract.FormatOf(string(key))}.NextPass()
 }
 
 func (x *Indexer) requestScans() {
@@ -143,8 +141,8 @@ func (x *Indexer) watch(ctx context.Context) error {
 		}
 		if key == nil {
 			x.requestScans()
-		} else if pass, canRun := firstPass(key); canRun {
-			x.lanes[pass].enqueue(change{key: key})
+		} else if pass := firstPass(key); pass < extract.Finished {
+			x.lanes[pass].recent.add(change{key: key})
 		}
 	}
 	return nil

@@ -3,7 +3,9 @@ package indexer
 import (
 	"context"
 	"errors"
+	"hash/crc32"
 	"log/slog"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,45 +18,59 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// A lane runs one extract.Pass. It has one job for the files that have just changed, and one that scans for all others, so
-// that a backlog does not delay a new file.
+// A lane runs one extract.Pass. It has one job for the files that have just changed, one for those of them that take
+// long, and one that scans for all others. Neither a backlog nor a large archive therefore delays a new file.
 type lane struct {
 	*Indexer
 	pass extract.Pass
 
-	changed, scanDue chan struct{}
-	addedByScans     atomic.Int64
-	working          atomic.Int32 // jobs that are reading documents
-
-	mu     sync.Mutex
-	recent []change // retries first, and the newest last
-}
-
-// A change is the ledger key of an entry to look at.
-type change struct {
-	key      []byte
-	attempts int
+	recent, lengthy *queue
+	scanDue         chan struct{}
+	addedByScans    atomic.Int64
+	working         atomic.Int32 // jobs that are reading documents
+	claims          sync.Map     // the batch that is reading each textindex.ID
 }
 
 const (
-	maxRecent   = 500 // more are left to the scan
-	maxAttempts = 20  // likewise; another node may not have read the document yet
-	pageSize    = 250 // entries per ledger view
+	pageSize              = 250 // entries per ledger view
+	maxScanningConverters = 2
 )
 
-func (l *lane) start() {
-	jobs := l.Cluster.Lifecycle
-	subject := [...]string{extract.Direct: "files", extract.Conversion: "files with converters", extract.Recognition: "scans"}[l.pass]
-	jobs.StartJob(lifecycle.Job{
-		Name: "index new " + subject, Wake: l.changed, Run: l.indexRecent, Retry: backoff.Policy{First: time.Minute},
-		Cooldown: func(time.Duration) time.Duration { return time.Second },
-		Failure:  "cannot update the search index", Level: slog.LevelInfo,
-	})
+func newLane(x *Indexer, pass extract.Pass) *lane {
+	scanDue := make(chan struct{}, 1)
+	return &lane{Indexer: x, pass: pass, recent: newQueue(scanDue), lengthy: newQueue(scanDue), scanDue: scanDue}
+}
 
+func (l *lane) start() {
+	switch l.pass {
+	case extract.Direct:
+		l.startQueue("index new files", l.recent, 300*time.Millisecond)
+		l.startQueue("index large new files", l.lengthy, 0)
+		l.startScan("index existing files")
+	case extract.Conversion:
+		l.startQueue("index new files with converters", l.recent, 5*time.Second)
+		l.startQueue("index large new files with converters", l.lengthy, 0)
+		l.startScan("index existing files with converters")
+	default:
+		l.startQueue("index new scans", l.recent, 0)
+		l.startScan("index existing scans")
+	}
+}
+
+func (l *lane) startQueue(name string, q *queue, timeLimit time.Duration) {
+	l.Cluster.Lifecycle.StartJob(lifecycle.Job{
+		Name: name, Failure: "cannot update the search index", Level: slog.LevelInfo,
+		Wake: q.changed, Retry: backoff.Policy{First: time.Minute},
+		Cooldown: func(time.Duration) time.Duration { return time.Second },
+		Run:      func(ctx context.Context) error { return l.drain(ctx, q, timeLimit) },
+	})
+}
+
+func (l *lane) startScan(name string) {
 	// The first scan waits until the watch is running, and the other nodes are connected.
 	delay, wasFutile := time.Second, false
-	jobs.StartJob(lifecycle.Job{
-		Name: "index existing " + subject, Failure: "cannot update the search index", Level: slog.LevelInfo,
+	l.Cluster.Lifecycle.StartJob(lifecycle.Job{
+		Name: name, Failure: "cannot update the search index", Level: slog.LevelInfo,
 		Cooldown: func(took time.Duration) time.Duration {
 			if wasFutile {
 				return min(20*took, time.Hour)
@@ -82,47 +98,20 @@ func (l *lane) start() {
 	})
 }
 
-func (l *lane) enqueue(c change) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if c.attempts == maxAttempts {
-		signal(l.scanDue)
-		return
+// drain indexes the files in a queue. It moves those that exceed the time limit to the other queue.
+func (l *lane) drain(ctx context.Context, q *queue, timeLimit time.Duration) error {
+	count := 1 // a newer file must not wait for several slow ones
+	if l.pass == extract.Direct && timeLimit > 0 {
+		count = 8
 	}
-	if c.attempts == 0 {
-		l.recent = append(l.recent, c)
-	} else {
-		l.recent = slices.Insert(l.recent, 0, c)
-	}
-	if len(l.recent) > maxRecent {
-		l.recent = l.recent[1:]
-		signal(l.scanDue)
-	}
-	signal(l.changed)
-}
-
-// takeNewest removes a few changes from the queue.
-func (l *lane) takeNewest() []change {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	count := 8
-	if l.pass != extract.Direct { // a newer file must not wait for several conversions
-		count = 1
-	}
-	rest := max(0, len(l.recent)-count)
-	taken := l.recent[rest:]
-	l.recent = l.recent[:rest:rest]
-	return taken
-}
-
-func (l *lane) indexRecent(ctx context.Context) error {
 	b, err := l.newBatch()
+	b.timeLimit = timeLimit
 	for start := time.Now(); err == nil && l.IsEnabled(); {
-		if time.Since(start) > flushInterval { // give the postponed files their turn
-			signal(l.changed)
+		if time.Since(start) > flushInterval && len(b.postponed) > 0 { // give those files their turn
+			signal(q.changed)
 			break
 		}
-		changes := l.takeNewest()
+		changes := q.take(count)
 		if len(changes) == 0 {
 			break
 		}
@@ -135,19 +124,39 @@ func (l *lane) indexRecent(ctx context.Context) error {
 			}
 			return nil
 		})
-		err = errors.Join(err, b.process(ctx, tasks))
+		err = errors.Join(err, b.process(ctx, tasks), b.flushIfDue())
 	}
 	if err = errors.Join(err, b.flush()); err != nil {
 		signal(l.scanDue)
 	}
 	for _, c := range b.postponed {
-		l.enqueue(change{c.key, c.attempts + 1})
+		q.add(change{c.key, c.attempts + 1})
 	}
 	return err
 }
 
 // scan indexes every file that is missing, and reports whether none had to be postponed.
 func (l *lane) scan(ctx context.Context) (isComplete bool, err error) {
+	workers := uint32(1)
+	if l.pass == extract.Conversion { // converters have a low priority, and their memory is not the node's
+		workers = uint32(min(runtime.GOMAXPROCS(0), maxScanningConverters))
+	}
+	var running sync.WaitGroup
+	complete, errs := make([]bool, workers), make([]error, workers)
+	for worker := range workers {
+		running.Go(func() {
+			errs[worker] = lifecycle.Contain(ctx, l.Cluster.Log, "scan for the search index", func() (err error) {
+				complete[worker], err = l.scanShare(ctx, func(key []byte) bool { return crc32.ChecksumIEEE(key)%workers == worker })
+				return err
+			})
+		})
+	}
+	running.Wait()
+	return !slices.Contains(complete, false), errors.Join(errs...)
+}
+
+// scanShare is like scan, for the entries whose keys it accepts.
+func (l *lane) scanShare(ctx context.Context, accepts func(key []byte) bool) (isComplete bool, err error) {
 	b, err := l.newBatch()
 	isComplete = l.IsEnabled()
 	for from := drivetree.EntryPrefix(); from != nil && err == nil && l.IsEnabled(); {
@@ -160,7 +169,7 @@ func (l *lane) scan(ctx context.Context) (isComplete bool, err error) {
 					from = key
 					break
 				}
-				if first, _ := firstPass(key); first <= l.pass {
+				if firstPass(key) <= l.pass && accepts(key) {
 					tasks = l.appendTask(tasks, tx, change{key: key}, value)
 				}
 			}
@@ -173,15 +182,4 @@ func (l *lane) scan(ctx context.Context) (isComplete bool, err error) {
 	err = errors.Join(err, b.flush())
 	l.addedByScans.Add(b.added)
 	return isComplete && err == nil, err
-}
-
-// yield waits while the node is busy. The recognition of scans also waits for the other lanes.
-func (b *batch) yield(ctx context.Context) error {
-	for b.pass == extract.Recognition && b.lanes[extract.Direct].working.Load()+b.lanes[extract.Conversion].working.Load() > 0 {
-		lifecycle.Progress(ctx)
-		if !lifecycle.Sleep(ctx, time.Second) {
-			break
-		}
-	}
-	return b.pacer.pace(ctx)
 }

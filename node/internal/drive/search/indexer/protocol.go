@@ -75,7 +75,7 @@ func (b *batch) fetch(ctx context.Context, tasks []task, shouldAsk func(task, pe
 	var peers []peer.ID
 	for _, m := range b.Cluster.Members.All() {
 		switch {
-		case m.ID == b.Cluster.Identity.ID, b.unreachable[m.ID], !m.HasLedger(), m.Witness:
+		case m.ID == b.Cluster.Identity.ID, b.unreachable[m.ID], !isIndexer(m):
 		case m.Site == b.Cluster.Site():
 			peers = slices.Insert(peers, 0, m.ID)
 		default:
@@ -84,9 +84,11 @@ func (b *batch) fetch(ctx context.Context, tasks []task, shouldAsk func(task, pe
 	}
 	for _, id := range peers {
 		var keys []textindex.Key
+		requested := map[textindex.ID]task{}
 		for _, t := range tasks {
-			if shouldAsk(t, id) && !b.isDone(t) {
+			if _, isCopy := requested[t.document.ID()]; !isCopy && shouldAsk(t, id) && !b.isDone(t) {
 				keys = append(keys, t.document)
+				requested[t.document.ID()] = t
 			}
 		}
 		for d, err := range b.request(ctx, id, keys) {
@@ -98,7 +100,7 @@ func (b *batch) fetch(ctx context.Context, tasks []task, shouldAsk func(task, pe
 			if !d.Outcome.Improves(b.Index.Outcome(d.ID())) {
 				continue
 			}
-			if err := b.add(d); err != nil {
+			if err := b.add(requested[d.ID()], d); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,179 @@
+package extract
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"io"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// Limits in bytes.
+const (
+	maxXML      = 128 << 20 // all unpacked parts of a file together
+	maxXMLToken = 1 << 20
+)
+
+// An xmlReader reads the parts of one document. It joins the runs of a paragraph, and separates paragraphs and cells.
+type xmlReader struct {
+	*reader
+
+	textDepth, skipDepth int  // the numbers of open elements whose character data is text, or is skipped
+	hasSheets            bool // its tables show their names
+	isMaster             bool // the part is a master or a layout of slides
+	isPrompt             bool // the current shape is a placeholder of such a part
+
+	cells   xlsxCells
+	docx    docxLists
+	odf     odfLists
+	changes odfChanges
+}
+
+func (r *reader) newXMLReader() *xmlReader {
+	return &xmlReader{reader: r, cells: xlsxCells{workbook: newWorkbook(&r.out)}, docx: newDocxLists(), odf: newODFLists()}
+}
+
+func (x *xmlReader) readPart(ctx context.Context, part io.Reader) error {
+	const tokensPerYield = 10_000
+	limited := &io.LimitedReader{R: transform.NewReader(part, unicode.BOMOverride(transform.Nop))}
+	tokens := xml.NewDecoder(limited)
+	tokens.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
+	defer func() { x.xmlBytes += tokens.InputOffset() }()
+	for count := 1; ; count++ {
+		limited.N = min(maxXMLToken, maxXML-x.xmlBytes-tokens.InputOffset())
+		token, err := tokens.RawToken()
+		switch token := token.(type) {
+		case xml.StartElement:
+			err = x.start(token)
+		case xml.EndElement:
+			err = x.end(token.Name)
+		case xml.CharData:
+			if x.textDepth > 0 && x.skipDepth == 0 && !x.isPrompt && !x.changes.isDeleted {
+				err = x.cells.add(token)
+			}
+		}
+		if err == nil && count%tokensPerYield == 0 {
+			err = x.Yield(ctx)
+		}
+		switch {
+		case limited.N <= 0:
+			return errLimit
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+}
+
+func (x *xmlReader) start(e xml.StartElement) error {
+	x.crossTag(e.Name, 1)
+	if e.Name.Space == "text" {
+		x.changes.start(e)
+	}
+	switch {
+	case x.skipDepth > 0:
+	case e.Name.Local == "noBreakHyphen":
+		return x.out.add([]byte("-"))
+	case e.Name == xml.Name{Space: "office", Local: "spreadsheet"}:
+		x.hasSheets = true
+	case e.Name == xml.Name{Space: "table", Local: "table"} && x.hasSheets:
+		return x.addLabel(attribute(e, "name"))
+	case e.Name.Local == "ph":
+		x.isPrompt = x.isMaster
+	case e.Name.Space == "w":
+		x.docx.start(e)
+	case e.Name.Space == "text":
+		return x.addLabel(x.odf.start(e))
+	default:
+		return x.cells.start(e)
+	}
+	return nil
+}
+
+func (x *xmlReader) end(name xml.Name) error {
+	defer x.crossTag(name, -1)
+	switch {
+	case x.skipDepth > 0:
+	case name.Local == "sp":
+		x.isPrompt = false
+	case name.Space == "w":
+		return x.addLabel(x.docx.end(name))
+	case name.Space == "text":
+		x.odf.end(name)
+	default:
+		x.cells.end(name)
+	}
+	return nil
+}
+
+func (x *xmlReader) addLabel(label string) error {
+	if label == "" {
+		return nil
+	}
+	return x.out.addField(label)
+}
+
+// crossTag handles a start tag, whose step is 1, or an end tag, whose step is -1.
+func (x *xmlReader) crossTag(name xml.Name, step int) {
+	switch name.Local {
+	case "t":
+		x.textDepth += step
+	case "v", "text", "oddHeader", "oddFooter", "evenHeader", "evenFooter", "firstHeader", "firstFooter":
+		if name.Space != "office" { // "text" is a comment, except for the body of an OpenDocument text
+			x.textDepth += step
+			x.out.separate()
+		}
+	case "p", "h":
+		if name.Space == "text" { // OpenDocument
+			x.textDepth += step
+		}
+		x.out.separate()
+	case "c", "comment", "br", "cr", "tab", "ptab", "s", "line-break", "note", "creator", "date", "title", "desc":
+		x.out.separate()
+	case "Fallback", "rPh", "rt", "ruby-text", "tracked-changes", "binary-data", "sheet-name", "page-number", "page-count":
+		// These are duplicates, readings, deleted text and placeholders.
+		x.skipDepth += step
+	case "number":
+		if name.Space == "text" { // the optional copy of a list item's number
+			x.skipDepth += step
+		}
+	}
+}
+
+// odfChanges recognises tracked deletions that OpenDocument keeps in their place, between two marks.
+type odfChanges struct {
+	deletions map[string]bool // by ID
+	region    string          // the ID that is being defined
+	isDeleted bool            // the current text
+}
+
+func (c *odfChanges) start(e xml.StartElement) {
+	const maxDeletions = 100_000
+	switch e.Name.Local {
+	case "changed-region":
+		c.region = attribute(e, "id")
+	case "deletion":
+		if c.deletions == nil {
+			c.deletions = map[string]bool{}
+		}
+		if len(c.deletions) < maxDeletions && len(c.region) <= maxTemplate {
+			c.deletions[c.region] = true
+		}
+	case "change-start", "change-end":
+		if c.deletions[attribute(e, "change-id")] {
+			c.isDeleted = e.Name.Local == "change-start"
+		}
+	}
+}
+
+func attribute(e xml.StartElement, name string) string {
+	for _, a := range e.Attr {
+		if a.Name.Local == name {
+			return a.Value
+		}
+	}
+	return ""
+}
