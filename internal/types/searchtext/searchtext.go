@@ -2,6 +2,7 @@
 package searchtext
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -34,4 +35,29 @@ func Coverage(lang i18n.Lang, c *apitypes.SearchCoverage) string {
 		sentences = append(sentences, lang.T("drive.search.unreadable", "count", c.Unreadable))
 	}
 	return strings.Join(sentences, " ")
+}
+
+// reasons has a message for each state, and for some states together with their reason.
+var reasons = map[apitypes.Searchability]i18n.Key{
+	{State: "pending"}:                        "drive.search.state.pending",
+	{State: "partial"}:                        "drive.search.state.partial",
+	{State: "partial", Reason: "damaged"}:     "drive.search.state.partial_damaged",
+	{State: "partial", Reason: "scanned"}:     "drive.search.state.partial_scanned",
+	{State: "partial", Reason: "unsupported"}: "drive.search.state.partial_unsupported",
+	{State: "no_text"}:                        "drive.search.state.no_text",
+	{State: "no_text", Reason: "scanned"}:     "drive.search.state.scanned",
+	{State: "encrypted"}:                      "drive.search.state.encrypted",
+	{State: "damaged"}:                        "drive.search.state.damaged",
+	{State: "too_large"}:                      "drive.search.state.too_large",
+	{State: "no_converter"}:                   "drive.search.state.no_converter",
+	{State: "unsupported"}:                    "drive.search.state.unsupported",
+}
+
+// Reason says why a file in a list of unread documents is not searchable. It returns "" for any other match.
+func Reason(lang i18n.Lang, m *apitypes.SearchMatch) string {
+	key := cmp.Or(reasons[apitypes.Searchability{State: m.State, Reason: m.Reason}], reasons[apitypes.Searchability{State: m.State}])
+	if key == "" {
+		return ""
+	}
+	return lang.T(key)
 }

@@ -26,7 +26,8 @@ one word or flag.
 
 With --content, the words may also be in a document's text, or in the subject,
 sender or recipients of an email that it was attached to. The first three letters
-of a word are enough. Use quotation marks for exact words or a phrase.`,
+of a word are enough. Use quotation marks for exact words or a phrase. The best
+matches come first. --person and --unread imply --content.`,
 	Examples: `
 valise search budget 2026
 
@@ -46,6 +47,9 @@ valise search --with partner@example.net quote`,
 				"mail or folder")
 		c.Flags.StringVar(&c.opt.search.With, "with", "",
 			"only files that you sent to this email `ADDRESS`, or that are in a folder shared with it")
+		c.Flags.StringVar(&c.opt.search.Person, "person", "",
+			"only files with this `NAME` or address as a sender or recipient, or that this colleague saved")
+		c.Flags.BoolVar(&c.opt.search.Unread, "unread", false, "only documents whose text is not fully searchable, with the reason")
 		c.Flags.IntVar(&c.opt.limit, "limit", 100, "maximum `NUMBER` of results, up to 1000 (default: 100)")
 		c.Flags.BoolVar(&c.opt.search.Shared, "shared", false, "only files that other people can open")
 		c.Flags.StringVar(&c.opt.modifiedSince, "since", "",
@@ -62,6 +66,7 @@ valise search --with partner@example.net quote`,
 		if r == (api.SearchRequest{Content: r.Content}) && c.opt.modifiedSince == "" && c.opt.until == "" {
 			return c.UsageError("expected at least one word or flag")
 		}
+		r.Content = r.Content || r.Person != "" || r.Unread
 		r.Since, err = cli.ParseTime("--since", c.opt.modifiedSince, now)
 		if err != nil {
 			return c.UsageError("%v", err)
@@ -89,7 +94,7 @@ valise search --with partner@example.net quote`,
 			return c.PrintJSON(found)
 		}
 		if r.Content {
-			c.printMatches(found)
+			c.printMatches(found, r.Unread)
 		} else {
 			c.printEntries(found.Entries, func(e api.DriveEntry) string { return e.Path })
 			if len(found.Entries) == 0 && r.Words != "" {
@@ -104,7 +109,7 @@ valise search --with partner@example.net quote`,
 }
 
 // printMatches prints the result of a content search.
-func (c *call) printMatches(found api.SearchResult) {
+func (c *call) printMatches(found api.SearchResult, isUnreadList bool) {
 	for _, e := range found.Entries {
 		match := cmp.Or(e.Match, &apitypes.SearchMatch{})
 		details := match.Date.Local().Format(time.DateOnly)
@@ -117,6 +122,9 @@ func (c *call) printMatches(found api.SearchResult) {
 			details += ", " + mark
 		}
 		fmt.Fprintf(c.Stdout, "%s  (%s)\n", e.Path, details)
+		if reason := searchtext.Reason(i18n.English, match); reason != "" {
+			fmt.Fprintf(c.Stdout, "    %s\n", reason)
+		}
 		if match.Passage != "" {
 			fmt.Fprintf(c.Stdout, "    %s\n", i18n.Printable(match.Passage))
 		}
@@ -129,5 +137,8 @@ func (c *call) printMatches(found api.SearchResult) {
 	}
 	if notice := searchtext.Coverage(i18n.English, found.Coverage); notice != "" {
 		fmt.Fprintln(c.Stderr, notice)
+	}
+	if found.Coverage.Unreadable > 0 && !isUnreadList {
+		fmt.Fprintln(c.Stderr, "To list them with the reason, run: valise search --unread")
 	}
 }

@@ -27,6 +27,7 @@ type listView struct {
 	Entries        []apitypes.DriveEntry
 	Next           string // address of the next page
 	Coverage       string // what a search has omitted
+	OffersUnread   bool   // link to the list of those files
 	AcceptsUploads bool
 	Script, Nonce  string
 	InitialState   initialState
@@ -145,7 +146,8 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 	case "search":
 		v.Title = v.T("drive.place.search")
 		search.Content = true
-		if search.Words == "" {
+		search.Kind, search.Person, search.Unread = q.Get("kind"), q.Get("person"), q.Get("unread") != ""
+		if search.Words == "" && search.Kind == "" && search.Person == "" && !search.Unread {
 			return nil
 		}
 	default:
@@ -156,6 +158,7 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 	v.Entries = result.Entries
 	if result.Coverage != nil {
 		v.Coverage = searchtext.Coverage(v.Lang, result.Coverage)
+		v.OffersUnread = !search.Unread && result.Coverage.Pending+result.Coverage.Unreadable > 0
 	}
 	return err
 }

@@ -29,6 +29,9 @@ func (t translator) MessageText(m *apitypes.FoundMessage) string {
 	return searchtext.Message(t.Lang, m)
 }
 
+// ReasonText says why a search result is not searchable by its text.
+func (t translator) ReasonText(m *apitypes.SearchMatch) string { return searchtext.Reason(t.Lang, m) }
+
 // explain returns the HTTP status and the translated message for an error.
 func (t translator) explain(err error) (status int, text string) {
 	switch errkind.Of(err) {

@@ -32,22 +32,26 @@ function messageLine({ from, to, subject, date }: FoundMessage) {
 }
 
 /** Says why a file's text is not searchable, or returns an empty string. */
-function reasonFor(state: string) {
+function reasonFor({ state, reason }: Partial<Searchability>) {
   const reasons: Record<string, string> = {
     pending: t('drive.search.state.pending'),
     partial: t('drive.search.state.partial'),
+    'partial damaged': t('drive.search.state.partial_damaged'),
+    'partial scanned': t('drive.search.state.partial_scanned'),
+    'partial unsupported': t('drive.search.state.partial_unsupported'),
     no_text: t('drive.search.state.no_text'),
+    'no_text scanned': t('drive.search.state.scanned'),
     encrypted: t('drive.search.state.encrypted'),
     damaged: t('drive.search.state.damaged'),
     too_large: t('drive.search.state.too_large'),
     no_converter: t('drive.search.state.no_converter'),
     unsupported: t('drive.search.state.unsupported'),
   }
-  return reasons[state] ?? ''
+  return reasons[`${state} ${reason}`] ?? reasons[`${state}`] ?? ''
 }
 
 export const matchLines = (match?: SearchMatch): Child[] => [
-  match?.state ? element('p', { title: reasonFor(match.state) }, reasonFor(match.state)) : match?.passage && passageLine(match),
+  match?.state ? element('p', { title: reasonFor(match) }, reasonFor(match)) : match?.passage && passageLine(match),
   match?.message && messageLine(match.message),
 ]
 
@@ -65,7 +69,7 @@ export function coverageLine(coverage: SearchCoverage): (string | Node)[] {
   const params = new URLSearchParams(location.search)
   const text = coverageText(coverage)
   if (!text) return []
-  if (!coverage.unreadable || params.has('unread')) return [text]
+  if (!(coverage.unreadable || coverage.pending) || params.has('unread')) return [text]
   const href = `/drive/search${queryString({ unread: 1, kind: params.get('kind') ?? '' })}`
   return [text, ' ', element('a', { href }, t('drive.search.show_unread'))]
 }
@@ -74,7 +78,7 @@ export function coverageLine(coverage: SearchCoverage): (string | Node)[] {
 export function searchabilityNote(file: Entry) {
   const note = element('p', { class: 'soft', hidden: true })
   get<Searchability>(`files/${file.id}/searchability`).then(
-    ({ state }) => Object.assign(note, { textContent: reasonFor(state), hidden: !reasonFor(state) }),
+    found => Object.assign(note, { textContent: reasonFor(found), hidden: !reasonFor(found) }),
     () => note.remove(), // the other sections report the error
   )
   return note

@@ -117,9 +117,10 @@ const person = element('input', {
   enterkeyhint: 'search',
   autocomplete: 'off',
   'aria-label': t('drive.search.person'),
+  title: t('drive.search.person_hint'),
   placeholder: t('drive.search.person'),
 })
-person.onchange = () => navigate(searchUrl({ person: person.value.trim() }), true)
+person.onchange = () => navigate(searchUrl({ person: person.value.trim(), unread: urlParam('unread') }), true)
 
 function searchDropdown(name: string, options: [string, string][]) {
   const control = dropdown(options, { name, 'aria-label': options[0]![1] })
