@@ -1,7 +1,6 @@
 package extract
 
 import (
-	"encoding/xml"
 	"strconv"
 )
 
@@ -27,35 +26,35 @@ func newDocxLists() docxLists {
 	}
 }
 
-func (d *docxLists) start(e xml.StartElement) {
-	switch value := attribute(e, "val"); e.Name.Local {
+func (d *docxLists) start(e xmlToken) {
+	switch e.Name.Local {
 	case "pPr":
 		d.depth++
 	case "style":
 		d.styleID, d.properties = attribute(e, "styleId"), paragraphProperties{}
 	case "pStyle", "basedOn":
-		d.setProperty(&d.properties.style, value)
+		d.setProperty(&d.properties.style, e)
 	case "numId":
-		d.setProperty(&d.properties.list, value)
+		d.setProperty(&d.properties.list, e)
 	case "del": // a tracked deletion of the paragraph's mark
 		if d.depth == 1 {
 			d.properties.list = "0"
 		}
 	case "ilvl":
-		d.setProperty(&d.properties.level, value)
+		d.setProperty(&d.properties.level, e)
 	default:
-		d.define(e, value)
+		d.define(e)
 	}
 }
 
-func (d *docxLists) setProperty(property *string, value string) {
-	if d.depth <= 1 && !d.isInLevel && len(value) <= maxTemplate {
+func (d *docxLists) setProperty(property *string, e xmlToken) {
+	if value := attribute(e, "val"); d.depth <= 1 && !d.isInLevel && len(value) <= maxTemplate {
 		*property = value
 	}
 }
 
 // define handles an element of the numbering part.
-func (d *docxLists) define(e xml.StartElement, value string) {
+func (d *docxLists) define(e xmlToken) {
 	newList := func(lists map[string]*listInstance, id string) {
 		if d.list = (&listInstance{counter: new(listCounter)}); len(lists) < maxLists && len(id) <= maxTemplate {
 			lists[id] = d.list
@@ -67,17 +66,17 @@ func (d *docxLists) define(e xml.StartElement, value string) {
 	case "num":
 		newList(d.instances, attribute(e, "numId"))
 	case "abstractNumId":
-		if definition := d.definitions[value]; definition != nil {
+		if definition := d.definitions[attribute(e, "val")]; definition != nil {
 			*d.list = *definition
 		}
 	case "lvl", "lvlOverride":
 		number, _ := strconv.Atoi(attribute(e, "ilvl"))
 		d.level, d.isInLevel = min(max(number, 0), listDepth-1), e.Name.Local == "lvl"
 	case "startOverride":
-		level.start, _ = strconv.Atoi(value)
+		level.start, _ = strconv.Atoi(attribute(e, "val"))
 		d.list.restarts[d.level] = true
 	case "start", "numFmt", "lvlText", "isLgl":
-		if d.isInLevel && len(value) <= maxTemplate { // tables and footnotes use the same names
+		if value := attribute(e, "val"); d.isInLevel && len(value) <= maxTemplate { // tables and footnotes use the same names
 			level.set(e.Name.Local, value)
 		}
 	}
@@ -97,7 +96,7 @@ func (l *listLevel) set(name, value string) {
 }
 
 // end returns the number of a paragraph when its properties end.
-func (d *docxLists) end(name xml.Name) (label string) {
+func (d *docxLists) end(name xmlName) (label string) {
 	switch name.Local {
 	case "lvl":
 		d.isInLevel = false

@@ -39,8 +39,7 @@ type reader struct {
 	postponed Pass  // the first later pass that would add text; Direct if there is none
 	skipped   error // the first reason why a part was not read
 
-	depth, members, held, unpacked, conversions, scannedPages int // for the limits
-	xmlBytes                                                  int64
+	depth, members, held, unpacked, conversions, scannedPages, xmlBytes int // for the limits
 }
 
 // Read returns a document's text as valid UTF-8, with single spaces. An error is not the document's fault, so a later

@@ -2,7 +2,6 @@ package extract
 
 import (
 	"cmp"
-	"encoding/xml"
 	"strconv"
 	"strings"
 )
@@ -33,7 +32,7 @@ func newODFLists() odfLists {
 }
 
 // start takes an element of the text namespace, and returns the number of a paragraph that it starts.
-func (o *odfLists) start(e xml.StartElement) (label string) {
+func (o *odfLists) start(e xmlToken) (label string) {
 	switch e.Name.Local {
 	case "outline-style":
 		o.defined = &o.outline
@@ -68,14 +67,14 @@ func (o *odfLists) start(e xml.StartElement) (label string) {
 	return label
 }
 
-func (o *odfLists) end(name xml.Name) {
+func (o *odfLists) end(name xmlName) {
 	if name.Local == "list" {
 		o.depth = max(o.depth-1, 0)
 	}
 }
 
 // outermost starts or continues a list.
-func (o *odfLists) outermost(e xml.StartElement) odfList {
+func (o *odfLists) outermost(e xmlToken) odfList {
 	style := o.styles[attribute(e, "style-name")]
 	if style == nil {
 		style = new(newODFList())
@@ -103,7 +102,7 @@ func levelOf(value string) (level int, ok bool) {
 	return level - 1, level >= 1 && level <= listDepth
 }
 
-func odfLevel(e xml.StartElement, level int) listLevel {
+func odfLevel(e xmlToken, level int) listLevel {
 	start, _ := strconv.Atoi(cmp.Or(attribute(e, "start-value"), "1"))
 	shown, _ := strconv.Atoi(attribute(e, "display-levels"))
 	var numbers []string

@@ -3,7 +3,6 @@ package extract
 import (
 	"bytes"
 	"cmp"
-	"encoding/xml"
 	"regexp"
 	"strconv"
 	"strings"
@@ -21,7 +20,7 @@ type xlsxCells struct {
 	cellStyle      int
 }
 
-func (c *xlsxCells) start(e xml.StartElement) error {
+func (c *xlsxCells) start(e xmlToken) error {
 	number := func(name string) int {
 		n, _ := strconv.Atoi(attribute(e, name))
 		return n
@@ -50,7 +49,7 @@ func (c *xlsxCells) start(e xml.StartElement) error {
 	return nil
 }
 
-func (c *xlsxCells) end(name xml.Name) {
+func (c *xlsxCells) end(name xmlName) {
 	switch name.Local {
 	case "si":
 		c.isSharedString = false

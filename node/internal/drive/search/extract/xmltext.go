@@ -2,8 +2,6 @@ package extract
 
 import (
 	"context"
-	"encoding/xml"
-	"errors"
 	"io"
 
 	"golang.org/x/text/encoding/unicode"
@@ -36,39 +34,39 @@ func (r *reader) newXMLReader() *xmlReader {
 }
 
 func (x *xmlReader) readPart(ctx context.Context, part io.Reader) error {
-	const tokensPerYield = 10_000
-	limited := &io.LimitedReader{R: transform.NewReader(part, unicode.BOMOverride(transform.Nop))}
-	tokens := xml.NewDecoder(limited)
-	tokens.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
-	defer func() { x.xmlBytes += tokens.InputOffset() }()
-	for count := 1; ; count++ {
-		limited.N = min(maxXMLToken, maxXML-x.xmlBytes-tokens.InputOffset())
-		token, err := tokens.RawToken()
-		switch token := token.(type) {
-		case xml.StartElement:
-			err = x.start(token)
-		case xml.EndElement:
-			err = x.end(token.Name)
-		case xml.CharData:
-			if x.textDepth > 0 && x.skipDepth == 0 && !x.isPrompt && !x.changes.isDeleted {
-				err = x.cells.add(token)
+	const bytesPerYield = 256 << 10
+	tokens := newXMLScanner(transform.NewReader(part, unicode.BOMOverride(transform.Nop)))
+	for tokens.Scan() {
+		before := x.xmlBytes
+		if x.xmlBytes += len(tokens.Bytes()); x.xmlBytes > maxXML {
+			return errLimit
+		}
+		if x.xmlBytes/bytesPerYield != before/bytesPerYield {
+			if err := x.Yield(ctx); err != nil {
+				return err
 			}
 		}
-		if err == nil && count%tokensPerYield == 0 {
-			err = x.Yield(ctx)
-		}
-		switch {
-		case limited.N <= 0:
-			return errLimit
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
+		if err := x.add(tokens.token()); err != nil {
 			return err
 		}
 	}
+	return tokens.err()
 }
 
-func (x *xmlReader) start(e xml.StartElement) error {
+func (x *xmlReader) add(t xmlToken) (err error) {
+	if t.isStart {
+		err = x.start(t)
+	}
+	if t.isEnd && err == nil {
+		err = x.end(t.Name)
+	}
+	if t.text != nil && x.textDepth > 0 && x.skipDepth == 0 && !x.isPrompt && !x.changes.isDeleted {
+		err = x.cells.add(t.text)
+	}
+	return err
+}
+
+func (x *xmlReader) start(e xmlToken) error {
 	x.crossTag(e.Name, 1)
 	if e.Name.Space == "text" {
 		x.changes.start(e)
@@ -77,9 +75,9 @@ func (x *xmlReader) start(e xml.StartElement) error {
 	case x.skipDepth > 0:
 	case e.Name.Local == "noBreakHyphen":
 		return x.out.add([]byte("-"))
-	case e.Name == xml.Name{Space: "office", Local: "spreadsheet"}:
+	case e.Name == xmlName{Space: "office", Local: "spreadsheet"}:
 		x.hasSheets = true
-	case e.Name == xml.Name{Space: "table", Local: "table"} && x.hasSheets:
+	case e.Name == xmlName{Space: "table", Local: "table"} && x.hasSheets:
 		return x.addLabel(attribute(e, "name"))
 	case e.Name.Local == "ph":
 		x.isPrompt = x.isMaster
@@ -93,7 +91,7 @@ func (x *xmlReader) start(e xml.StartElement) error {
 	return nil
 }
 
-func (x *xmlReader) end(name xml.Name) error {
+func (x *xmlReader) end(name xmlName) error {
 	defer x.crossTag(name, -1)
 	switch {
 	case x.skipDepth > 0:
@@ -117,7 +115,7 @@ func (x *xmlReader) addLabel(label string) error {
 }
 
 // crossTag handles a start tag, whose step is 1, or an end tag, whose step is -1.
-func (x *xmlReader) crossTag(name xml.Name, step int) {
+func (x *xmlReader) crossTag(name xmlName, step int) {
 	switch name.Local {
 	case "t":
 		x.textDepth += step
@@ -150,7 +148,7 @@ type odfChanges struct {
 	isDeleted bool            // the current text
 }
 
-func (c *odfChanges) start(e xml.StartElement) {
+func (c *odfChanges) start(e xmlToken) {
 	const maxDeletions = 100_000
 	switch e.Name.Local {
 	case "changed-region":
@@ -167,13 +165,4 @@ func (c *odfChanges) start(e xml.StartElement) {
 			c.isDeleted = e.Name.Local == "change-start"
 		}
 	}
-}
-
-func attribute(e xml.StartElement, name string) string {
-	for _, a := range e.Attr {
-		if a.Name.Local == name {
-			return a.Value
-		}
-	}
-	return ""
 }

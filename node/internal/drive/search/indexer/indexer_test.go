@@ -49,7 +49,11 @@ func TestOlderNodesGetOnlyWhatTheyUnderstand(t *testing.T) {
 	for outcome := extract.Complete; outcome <= extract.MaxOutcome; outcome++ {
 		key := textindex.Key{Root: []byte{byte(outcome)}, Format: extract.PDF}
 		must.OK(t, x.Index.Add([]textindex.Document{{Key: key, Outcome: outcome, Text: "pay" + textmatch.LineBreak + "ment"}}))
-		if d := x.getForFirstProtocol(key); d.Outcome > extract.TooLarge || d.Text != "payment" {
+		d, want := x.getForFirstProtocol(key), "payment"
+		if outcome == extract.AwaitsConverter {
+			want = ""
+		}
+		if d.Outcome > extract.TooLarge || d.Text != want || (d.Outcome == extract.NotRead) != (want == "") {
 			t.Errorf("outcome %d is served as %+v", outcome, d)
 		}
 	}

@@ -62,6 +62,8 @@ func (x *Indexer) getForFirstProtocol(key textindex.Key) textindex.Document {
 	d.Text = strings.ReplaceAll(d.Text, textmatch.LineBreak, "")
 	switch {
 	case d.Outcome <= extract.TooLarge:
+	case d.Outcome == extract.AwaitsConverter: // the other node would keep any other outcome
+		return textindex.Document{Key: key}
 	case d.Text != "":
 		d.Outcome = extract.Partial
 	default:
