@@ -1,7 +1,6 @@
 package textmatch
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -56,69 +55,113 @@ func (q Query) patternOf(first, last int) Pattern {
 
 // Find returns the matches, ordered by their end.
 func (p Pattern) Find(d Dictionary) (spans []Span) {
+	p.Each(d, func(run []Span) { spans = merge(spans, run) })
+	return spans
+}
+
+// Each passes the matches to fn without sorting them, which would take most of the time for a common beginning. Each run
+// is ordered by its ends, and is valid only during the call. Several runs may have a span with the same end.
+func (p Pattern) Each(d Dictionary, fn func(run []Span)) {
+	f := finder{dictionary: d}
+	var spans []Span
 	for i, s := range p.steps {
+		isLast := i == len(p.steps)-1
 		var next []Span
+		collect := func(run []Span) { next = merge(next, run) }
+		if isLast {
+			collect = fn
+		}
 		for _, form := range s.forms {
-			next = merge(next, s.extend(d, spans, form, p.isPrefix && i == len(p.steps)-1))
+			f.extend(spans, form, s.breaks, isLast && p.isPrefix, collect)
 		}
 		if spans = next; len(spans) == 0 {
-			break
+			return
+		}
+	}
+}
+
+// A finder reuses the memory of its runs.
+type finder struct {
+	dictionary Dictionary
+	run        []Span
+}
+
+// extend continues spans with one form of a step. Without spans, it starts anywhere.
+func (f *finder) extend(spans []Span, form []byte, breaks uint64, isPrefix bool, fn func([]Span)) {
+	reached := make([][]Span, len(form)) // by the number of bytes that they have matched
+	for from := range form {
+		if from > 0 {
+			if spans = reached[from]; len(spans) == 0 {
+				continue
+			}
+		}
+		for to := from + 1; to < len(form); to++ {
+			if breaks&(1<<to) != 0 {
+				f.extendByWord(spans, form[from:to], false, func(run []Span) { reached[to] = merge(reached[to], run) })
+			}
+		}
+		f.extendByWord(spans, form[from:], isPrefix, fn)
+	}
+}
+
+func (f *finder) extendByWord(spans []Span, word []byte, isPrefix bool, fn func([]Span)) {
+	end := append(slices.Clip(word), joinedMark+1)
+	if isPrefix {
+		end[len(word)] = 0xff
+	}
+	f.dictionary(word, end, func(key []byte, positions []uint32) {
+		width, rest := uint32(1), spans
+		if key[len(key)-1] == joinedMark {
+			key, width = key[:len(key)-1], 2
+		}
+		run := slices.Grow(f.run[:0], len(positions))
+		for _, position := range positions {
+			span := Span{position, position + width, len(key) > len(word)}
+			if len(spans) > 0 {
+				if rest = skipTo(rest, position); len(rest) == 0 || rest[0].End != position {
+					continue
+				}
+				span.Start = rest[0].Start
+			}
+			run = append(run, span)
+		}
+		f.run = run
+		fn(run)
+	})
+}
+
+// skipTo removes the spans that end before a position. It is fast both for a few and for many.
+func skipTo(spans []Span, position uint32) []Span {
+	for step := 1; step > 0; {
+		if step <= len(spans) && spans[step-1].End < position {
+			spans, step = spans[step:], 2*step
+		} else {
+			step /= 2
 		}
 	}
 	return spans
 }
 
-// extend continues spans with one form of the step. Without spans, it starts anywhere.
-func (s step) extend(d Dictionary, spans []Span, form []byte, isPrefix bool) []Span {
-	reached := make([][]Span, len(form)+1) // by the number of bytes that they have matched
-	reached[0] = spans
-	for from := range form {
-		for to := from + 1; to <= len(form) && (from == 0 || len(reached[from]) > 0); to++ {
-			if isLast := to == len(form); isLast || s.breaks&(1<<to) != 0 {
-				reached[to] = merge(reached[to], extendByWord(d, reached[from], form[from:to], isLast && isPrefix))
-			}
+// merge joins a list and a run that are ordered by their ends, and keeps the best span for each end.
+func merge(list, run []Span) []Span {
+	if len(run) == 0 {
+		return list
+	}
+	if len(list) == 0 || list[len(list)-1].End < run[0].End {
+		return append(list, run...)
+	}
+	merged := make([]Span, 0, len(list)+len(run))
+	for len(list) > 0 && len(run) > 0 {
+		switch a, b := list[0], run[0]; {
+		case a.End < b.End:
+			merged, list = append(merged, a), list[1:]
+		case b.End < a.End:
+			merged, run = append(merged, b), run[1:]
+		case a.IsPartial:
+			list = list[1:]
+		default:
+			run = run[1:]
 		}
 	}
-	return reached[len(form)]
-}
-
-func extendByWord(d Dictionary, spans []Span, word []byte, isPrefix bool) (extended []Span) {
-	end := append(slices.Clip(word), joinedMark+1)
-	if isPrefix {
-		end[len(word)] = 0xff
-	}
-	d(word, end, func(key []byte, positions []uint32) {
-		width, rest := uint32(1), spans
-		if key[len(key)-1] == joinedMark {
-			key, width = key[:len(key)-1], 2
-		}
-		for _, position := range positions {
-			span := Span{position, position + width, len(key) > len(word)}
-			if len(spans) > 0 {
-				i, found := slices.BinarySearchFunc(rest, position, func(s Span, at uint32) int { return cmp.Compare(s.End, at) })
-				if rest = rest[i:]; !found {
-					continue
-				}
-				span.Start = rest[0].Start
-			}
-			extended = append(extended, span)
-		}
-	})
-	return extended
-}
-
-// merge orders spans by their end, and keeps the best one for each.
-func merge(a, b []Span) []Span {
-	if len(b) == 0 {
-		return a
-	}
-	order := func(s Span) uint32 {
-		if s.IsPartial {
-			return 2*s.End + 1
-		}
-		return 2 * s.End
-	}
-	b = append(b, a...)
-	slices.SortFunc(b, func(x, y Span) int { return cmp.Compare(order(x), order(y)) })
-	return slices.CompactFunc(b, func(x, y Span) bool { return x.End == y.End })
+	return append(append(merged, list...), run...)
 }

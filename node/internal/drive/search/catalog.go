@@ -18,7 +18,8 @@ type item struct {
 	id, parent authz.FileID
 	name       string // folded
 	document   textindex.ID
-	changed    int64 // Unix time
+	hint       *textindex.Hint // only in a catalog
+	changed    int64           // Unix time
 	format     extract.Format
 	isFolder   bool
 	isEdited   bool
@@ -46,8 +47,11 @@ type catalog struct {
 func (c catalog) size() int { return c.bytes + 256 }
 
 func (c *catalog) add(it item) {
+	if it.hint == nil && it.isDocument {
+		it.hint = new(textindex.Hint)
+	}
 	c.items = append(c.items, it)
-	c.bytes += 140 + len(it.name)
+	c.bytes += 160 + len(it.name)
 }
 
 // eachItem visits a drive's catalog, or reads the drive and caches that if it fits.

@@ -157,7 +157,7 @@ func (m *matcher) hitInText(it *item) (textindex.Hit, apitypes.Searchability) {
 	if !m.Contents || !it.isDocument || len(m.query) == 0 && !m.Unread {
 		return textindex.Hit{}, finalStates[extract.Complete]
 	}
-	hit, outcome := m.text.Match(it.document)
+	hit, outcome := m.text.Match(it.document, it.hint)
 	for i := 0; i < len(m.query) && hit.Terms != 0; i++ {
 		if len(m.query[i].Words) == 0 { // the index has no symbols, so the text may contain this one
 			hit.Terms |= 1 << i

@@ -81,5 +81,8 @@ func (o Outcome) nextPass() Pass {
 	return Finished
 }
 
+// IsFinal reports whether no pass would add to the document.
+func (o Outcome) IsFinal() bool { return o.nextPass() == Finished }
+
 // Improves reports whether o is from a later pass than another outcome of the same document.
 func (o Outcome) Improves(other Outcome) bool { return o.nextPass() > other.nextPass() }

@@ -56,8 +56,9 @@ type Index struct {
 	// OnLoss is called when documents must be added again. It must not block.
 	OnLoss func(error)
 
-	writing  sync.Mutex // held for every change, which also needs mu for the maps
-	isLoaded bool
+	writing    sync.Mutex // held for every change, which also needs mu for the maps
+	isLoaded   bool
+	lastSerial uint32
 
 	mu       sync.RWMutex
 	segments map[string]*segment
@@ -159,6 +160,8 @@ func (x *Index) erase(path string) error {
 }
 
 func (x *Index) insert(s *segment) {
+	x.lastSerial++
+	s.prepare(x.lastSerial)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.segments == nil {

@@ -54,6 +54,7 @@ func TestIndexAgreesWithScanning(t *testing.T) {
 		}
 		return strings.Join(list, " ")
 	}
+	hints := map[string]*Hint{}
 	for step := range 200 {
 		root := fmt.Sprint(step)
 		must.OK(t, f.Add([]Document{f.document(root+"a", words(1<<random.IntN(14))), f.document(root+"b", words(2))}))
@@ -63,6 +64,7 @@ func TestIndexAgreesWithScanning(t *testing.T) {
 		}
 		if step%7 == 0 {
 			f.reopen(t, "secret")
+			clear(hints)
 		}
 
 		phrase := words(1 + random.IntN(3))
@@ -70,9 +72,12 @@ func TestIndexAgreesWithScanning(t *testing.T) {
 		prefix := (words(1) + "kk")[:3]
 		byPrefix := f.Lookup(textmatch.Parse(prefix))
 		for root, text := range f.texts {
-			hit, outcome := lookup.Match(keyOf(root).ID())
+			if hints[root] == nil {
+				hints[root] = new(Hint)
+			}
+			hit, outcome := lookup.Match(keyOf(root).ID(), hints[root])
 			terms := hit.Terms
-			if hit, _ := byPrefix.Match(keyOf(root).ID()); (hit.Terms == 1) != strings.Contains(" "+text, " "+prefix) {
+			if hit, _ := byPrefix.Match(keyOf(root).ID(), nil); (hit.Terms == 1) != strings.Contains(" "+text, " "+prefix) {
 				t.Fatalf("step %d: the beginning %q in %s: %+v", step, prefix, root, hit)
 			}
 			if want := strings.Contains(" "+text+" ", " "+phrase+" "); (terms == 2) != want || (outcome == extract.NotRead) != (text == "") {
@@ -166,5 +171,44 @@ func TestLaterPassWinsAfterARestart(t *testing.T) {
 		if d := f.Get(keyOf("scan")); d.Text != "text" {
 			t.Fatalf("got %+v", d)
 		}
+	}
+}
+
+func TestHintFollowsADocumentToItsNextPass(t *testing.T) {
+	f, hint := newFixture(t), new(Hint)
+	recognised := f.document("scan", "text")
+	must.OK(t, f.Add([]Document{f.document("other", "text"), {Key: keyOf("scan"), Outcome: extract.Scanned}}))
+	for _, want := range []extract.Outcome{extract.Scanned, extract.Complete} {
+		lookup := f.Lookup(textmatch.Parse("text"))
+		lookup.Match(keyOf("other").ID(), nil)
+		if _, outcome := lookup.Match(keyOf("scan").ID(), hint); outcome != want {
+			t.Errorf("outcome %d, want %d", outcome, want)
+		}
+		must.OK(t, f.Add([]Document{recognised}))
+	}
+}
+
+func TestScoreGrowsWithTheQualityOfAMatch(t *testing.T) {
+	f, filler := newFixture(t), strings.Repeat("other ", 20)
+	texts := []string{ // from worst to best
+		filler + "payments " + filler + "terms " + strings.Repeat(filler, 400),
+		filler + "payments " + filler + "terms",
+		filler + "payment " + filler + "terms",
+		filler + "terms of payment",
+		"terms of payment",
+		strings.Repeat("terms of payment ", 4),
+	}
+	var documents []Document
+	for i, text := range texts {
+		documents = append(documents, f.document(fmt.Sprint(i), text))
+	}
+	must.OK(t, f.Add(documents))
+	lookup, previous := f.Lookup(textmatch.Parse("terms payment")), int32(0)
+	for i, d := range documents {
+		hit, _ := lookup.Match(d.ID(), nil)
+		if hit.Score <= previous {
+			t.Errorf("text %d has %d points, and the one before %d", i, hit.Score, previous)
+		}
+		previous = hit.Score
 	}
 }

@@ -1,8 +1,7 @@
 package textindex
 
 import (
-	"math"
-	"math/bits"
+	"sync/atomic"
 
 	"github.com/valise-mail/valise/internal/format/textmatch"
 	"github.com/valise-mail/valise/node/internal/drive/search/extract"
@@ -18,110 +17,68 @@ type Terms uint32
 type Lookup struct {
 	index    *Index
 	patterns []textmatch.Pattern
-	hits     map[*segment][]Hit
+	scorer   scorer
+	searched map[uint32]searchedSegment // by serial
 }
 
-// A Hit describes the matches in one document.
-type Hit struct {
-	Terms Terms
-	// Score has about 3 to 12 points for each term. It depends on no other document, and so reveals nothing about them.
-	Score int32
-
-	position uint32 // for the passage
-	weight   int32  // of the match at that position
+type searchedSegment struct {
+	hits     []Hit // nil if the query has no words
+	outcomes []extract.Outcome
 }
 
-// The points for a term, besides those for its frequency. They are coarse, so that the date orders similar documents.
-const (
-	pointsForBeginning = 3
-	pointsForWord      = 5
-	pointsForTitle     = 2 // it is among the first titleWords
-	pointsForNeighbour = 4 // it follows the previous term, with up to maxGap words in between
-
-	titleWords    = 12
-	maxGap        = 2
-	typicalLength = 1000 // words
-)
+// A Hint remembers where a document is. Finding that by its ID would take most of the time of a search in a large drive.
+// The zero value is ready to use. It serves one document in one Index, and is safe for concurrent use.
+type Hint struct {
+	place atomic.Uint64 // the segment's serial, and the document's number
+}
 
 // Lookup starts a query.
 func (x *Index) Lookup(q textmatch.Query) *Lookup {
-	return &Lookup{index: x, patterns: q.Patterns(), hits: map[*segment][]Hit{}}
+	return &Lookup{index: x, patterns: q.Patterns(), searched: map[uint32]searchedSegment{}}
 }
 
-// Match returns the terms that a document contains.
-func (l *Lookup) Match(id ID) (Hit, extract.Outcome) {
+// Match returns the terms that a document contains. The hint may be nil.
+func (l *Lookup) Match(id ID, hint *Hint) (Hit, extract.Outcome) {
+	if hint != nil {
+		// Only a segment that was current during this query has been searched.
+		known := hint.place.Load()
+		if s, isSearched := l.searched[uint32(known>>32)]; isSearched {
+			return s.match(int(uint32(known)))
+		}
+	}
+
 	l.index.mu.RLock()
 	defer l.index.mu.RUnlock()
-	return l.hitAt(l.index.places[id])
+	p := l.index.places[id]
+	hit, outcome := l.hitAt(p)
+	if hint != nil && outcome.IsFinal() { // a later pass would put it into another segment
+		hint.place.Store(uint64(p.serial)<<32 | uint64(p.document))
+	}
+	return hit, outcome
+}
+
+func (s searchedSegment) match(document int) (Hit, extract.Outcome) {
+	if s.hits == nil {
+		return Hit{}, s.outcomes[document]
+	}
+	return s.hits[document], s.outcomes[document]
 }
 
 func (l *Lookup) hitAt(p place) (Hit, extract.Outcome) {
-	if outcome := p.outcome(); outcome == extract.NotRead || len(l.patterns) == 0 {
-		return Hit{}, outcome
+	if p.outcome() == extract.NotRead {
+		return Hit{}, extract.NotRead
 	}
-	hits, isKnown := l.hits[p.segment]
-	if !isKnown {
-		hits = make([]Hit, len(p.Outcomes))
-		if l.index.read(p.segment, func(f segmentFile) error { return l.search(f, hits) }) != nil {
+	s, isSearched := l.searched[p.serial]
+	if !isSearched {
+		s.outcomes = p.Outcomes
+		search := func(f segmentFile) (err error) {
+			s.hits, err = l.scorer.search(f, l.patterns)
+			return err
+		}
+		if len(l.patterns) > 0 && l.index.read(p.segment, search) != nil {
 			return Hit{}, extract.NotRead
 		}
-		l.hits[p.segment] = hits
+		l.searched[p.serial] = s
 	}
-	return hits[p.document], p.Outcomes[p.document]
-}
-
-func (l *Lookup) search(f segmentFile, hits []Hit) error {
-	dictionary := postingReader{segmentFile: f}
-	var previous []textmatch.Span // of the previous pattern, from the current document on
-	for _, pattern := range l.patterns {
-		all := pattern.Find(dictionary.scan)
-		for rest := all; len(rest) > 0; {
-			document := lastAtMost(f.Starts, rest[0].Start)
-			start, end := f.Starts[document], f.Starts[document+1]
-			takeUntil(&previous, start)
-			hits[document].add(pattern, takeUntil(&rest, end), takeUntil(&previous, end), start, end)
-		}
-		previous = all
-	}
-	return dictionary.err
-}
-
-// takeUntil removes and returns the spans that start before a position.
-func takeUntil(spans *[]textmatch.Span, position uint32) []textmatch.Span {
-	all, n := *spans, 0
-	for n < len(all) && all[n].Start < position {
-		n++
-	}
-	*spans = all[n:]
-	return all[:n]
-}
-
-// add scores the matches of a pattern in the document that has the positions from start to end.
-func (h *Hit) add(pattern textmatch.Pattern, spans, previous []textmatch.Span, start, end uint32) {
-	var points int32
-	for _, span := range spans {
-		for len(previous) > 0 && previous[0].End+maxGap < span.Start {
-			previous = previous[1:]
-		}
-		own := int32(pointsForWord)
-		if span.IsPartial {
-			own = pointsForBeginning
-		}
-		if len(previous) > 0 && previous[0].End <= span.Start {
-			own += pointsForNeighbour
-		}
-		points = max(points, own)
-		if weight := own + int32(span.End-span.Start); weight > h.weight {
-			h.weight, h.position = weight, span.Start
-		}
-	}
-	if spans[0].Start-start < titleWords {
-		points += pointsForTitle
-	}
-	frequency := float64(len(spans)) / max(1, math.Sqrt(float64(end-start)/typicalLength))
-	points += int32(min(max(math.Round(math.Log2(frequency)), -2), 4))
-
-	terms := Terms(uint64(2)<<pattern.Last - 1<<pattern.First)
-	h.Score += points * int32(max(1, bits.OnesCount32(uint32(terms&^h.Terms))))
-	h.Terms |= terms
+	return s.match(p.document)
 }

@@ -83,12 +83,14 @@ func takePart(data *[]byte) []byte {
 }
 
 func (r *postingReader) decode(increases []byte) []uint32 {
-	r.positions = r.positions[:0]
-	for position := uint32(0); len(increases) > 0; {
-		increase, size := binary.Uvarint(increases)
-		increases = increases[size:]
-		position += uint32(increase)
-		r.positions = append(r.positions, position)
+	positions := slices.Grow(r.positions[:0], len(increases))
+	var position, shift uint32
+	for _, b := range increases {
+		position += uint32(b&0x7f) << shift
+		if shift += 7; b < 0x80 {
+			positions, shift = append(positions, position), 0
+		}
 	}
-	return r.positions
+	r.positions = positions
+	return positions
 }

@@ -31,6 +31,29 @@ type segment struct {
 	aead cipher.AEAD
 	directory
 	isDamaged atomic.Bool
+
+	serial    uint32  // from 1; unique within the Index
+	documents []int32 // the one that has each multiple of documentStep as a position
+}
+
+const documentStep = 256
+
+// prepare makes a segment with a directory ready for queries.
+func (s *segment) prepare(serial uint32) {
+	s.serial = serial
+	for document, end := range s.Starts[1:] {
+		for uint32(len(s.documents))*documentStep < end {
+			s.documents = append(s.documents, int32(document))
+		}
+	}
+}
+
+func (s *segment) documentAt(position uint32) int32 {
+	document := s.documents[position/documentStep]
+	for s.Starts[document+1] <= position {
+		document++
+	}
+	return document
 }
 
 type directory struct {
