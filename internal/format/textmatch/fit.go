@@ -20,7 +20,10 @@ const (
 
 // FitIn returns the best fit in a result of Fold or FoldAll.
 func (t *Term) FitIn(folded string) Fit {
-	best := max(fit(folded, t.Text), fit(folded, t.spelledOut))
+	best := fit(folded, t.Text)
+	if t.spelledOut != "" {
+		best = max(best, fit(folded, t.spelledOut))
+	}
 	if best != NoFit || t.digits == "" || !containsDigits(folded, t.digits) {
 		return best
 	}
@@ -46,7 +49,7 @@ func containsDigits(text, digits string) bool {
 }
 
 func fit(text, term string) (best Fit) {
-	for at := 0; term != "" && best < WholeWord; at++ {
+	for at := 0; best < WholeWord && at < len(text); at++ {
 		i := strings.Index(text[at:], term)
 		if i < 0 {
 			break

@@ -103,18 +103,19 @@ func (m *matcher) consider(drive authz.AccountID, it *item) error {
 		return nil
 	}
 	inName := m.hitIn(it.name, pointsInName)
-	inText, state := m.hitInText(it)
+	inText, outcome := m.hitInText(it)
 	switch {
-	case state.State == statePending:
-		m.coverage.Pending++
-	case state.State != stateSearchable:
-		m.coverage.Unreadable++
-	case m.Unread:
+	case outcome == extract.Complete && m.Unread:
 		return nil
+	case outcome == extract.Complete:
+	case m.stateOf(it, outcome).State == statePending:
+		m.coverage.Pending++
+	default:
+		m.coverage.Unreadable++
 	}
 
 	messages, err := m.messagesOf(it.id)
-	if err != nil {
+	if err != nil || len(messages) == 0 && !m.isAll(inName.Terms|inText.Terms) { // most files end here
 		return err
 	}
 	best, date, matches := m.match(it, inName.Terms|inText.Terms, messages)
@@ -152,10 +153,10 @@ func (m *matcher) hasKind(it *item) bool {
 
 func (m *matcher) isAll(terms textindex.Terms) bool { return uint64(terms) == 1<<len(m.query)-1 }
 
-// hitInText also returns the state of the text. That is stateSearchable if the search has no use for any.
-func (m *matcher) hitInText(it *item) (textindex.Hit, apitypes.Searchability) {
+// hitInText also returns how much of the text was read. That is extract.Complete if the search has no use for any.
+func (m *matcher) hitInText(it *item) (textindex.Hit, extract.Outcome) {
 	if !m.Contents || !it.isDocument || len(m.query) == 0 && !m.Unread {
-		return textindex.Hit{}, finalStates[extract.Complete]
+		return textindex.Hit{}, extract.Complete
 	}
 	hit, outcome := m.text.Match(it.document, it.hint)
 	for i := 0; i < len(m.query) && hit.Terms != 0; i++ {
@@ -163,7 +164,11 @@ func (m *matcher) hitInText(it *item) (textindex.Hit, apitypes.Searchability) {
 			hit.Terms |= 1 << i
 		}
 	}
-	return hit, stateOf(extract.Progress{Format: it.format, Outcome: outcome}, m.abilities)
+	return hit, outcome
+}
+
+func (m *matcher) stateOf(it *item, outcome extract.Outcome) apitypes.Searchability {
+	return stateOf(extract.Progress{Format: it.format, Outcome: outcome}, m.abilities)
 }
 
 // match reports whether a file's own terms and those of one message satisfy the request. It prefers the message that
@@ -198,7 +203,7 @@ func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (bes
 
 // confirm describes the match of an entry that was read from the ledger, or returns nil.
 func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
-	inText, state := m.hitInText(&it)
+	inText, outcome := m.hitInText(&it)
 	own := m.hitIn(it.name, pointsInName).Terms | inText.Terms
 	messages, err := m.messagesOf(it.id)
 	if err != nil {
@@ -214,6 +219,7 @@ func (m *matcher) confirm(it item) (*apitypes.SearchMatch, error) {
 		if best == nil || described[best] != nil {
 			match := &apitypes.SearchMatch{Date: time.Unix(date, 0).UTC(), Message: described[best]}
 			if m.Unread {
+				state := m.stateOf(&it, outcome)
 				match.State, match.Reason = state.State, state.Reason
 			}
 			if inText.Terms != 0 {

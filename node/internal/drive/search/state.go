@@ -7,14 +7,11 @@ import (
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 )
 
-const (
-	stateSearchable = "searchable"
-	statePending    = "pending"
-)
+const statePending = "pending"
 
 // finalStates describes each outcome that no node can improve.
 var finalStates = [extract.MaxOutcome + 1]apitypes.Searchability{
-	extract.Complete:          {State: stateSearchable},
+	extract.Complete:          {State: "searchable"},
 	extract.NotRead:           {State: "no_converter"},
 	extract.AwaitsConverter:   {State: "no_converter"},
 	extract.NoConverter:       {State: "no_converter"},

@@ -18,10 +18,12 @@ type Lookup struct {
 	index    *Index
 	patterns []textmatch.Pattern
 	scorer   scorer
-	searched map[uint32]searchedSegment // by serial
+	searched map[uint32]*searchedSegment // by serial
+	last     *searchedSegment            // files of one folder are often in the same segment
 }
 
 type searchedSegment struct {
+	serial   uint32
 	hits     []Hit // nil if the query has no words
 	outcomes []extract.Outcome
 }
@@ -34,7 +36,7 @@ type Hint struct {
 
 // Lookup starts a query.
 func (x *Index) Lookup(q textmatch.Query) *Lookup {
-	return &Lookup{index: x, patterns: q.Patterns(), searched: map[uint32]searchedSegment{}}
+	return &Lookup{index: x, patterns: q.Patterns(), searched: map[uint32]*searchedSegment{}}
 }
 
 // Match returns the terms that a document contains. The hint may be nil.
@@ -42,11 +44,17 @@ func (l *Lookup) Match(id ID, hint *Hint) (Hit, extract.Outcome) {
 	if hint != nil {
 		// Only a segment that was current during this query has been searched.
 		known := hint.place.Load()
-		if s, isSearched := l.searched[uint32(known>>32)]; isSearched {
-			return s.match(int(uint32(known)))
+		if serial := uint32(known >> 32); l.last == nil || l.last.serial != serial {
+			l.last = l.searched[serial]
+		}
+		if l.last != nil {
+			return l.last.match(int(uint32(known)))
 		}
 	}
+	return l.find(id, hint)
+}
 
+func (l *Lookup) find(id ID, hint *Hint) (Hit, extract.Outcome) {
 	l.index.mu.RLock()
 	defer l.index.mu.RUnlock()
 	p := l.index.places[id]
@@ -57,7 +65,7 @@ func (l *Lookup) Match(id ID, hint *Hint) (Hit, extract.Outcome) {
 	return hit, outcome
 }
 
-func (s searchedSegment) match(document int) (Hit, extract.Outcome) {
+func (s *searchedSegment) match(document int) (Hit, extract.Outcome) {
 	if s.hits == nil {
 		return Hit{}, s.outcomes[document]
 	}
@@ -70,7 +78,7 @@ func (l *Lookup) hitAt(p place) (Hit, extract.Outcome) {
 	}
 	s, isSearched := l.searched[p.serial]
 	if !isSearched {
-		s.outcomes = p.Outcomes
+		s = &searchedSegment{serial: p.serial, outcomes: p.Outcomes}
 		search := func(f segmentFile) (err error) {
 			s.hits, err = l.scorer.search(f, l.patterns)
 			return err
