@@ -46,4 +46,8 @@ func TestSearchShowsPassagesAndMessages(t *testing.T) {
 	u.waitUntil(`document.querySelectorAll('#files .match').length === 1`)
 	u.click("Show these files")
 	u.waitUntil(`document.querySelector('#files .match')?.textContent.includes('may be damaged') ?? false`)
+	for name, width := range map[string]int{"search-unread-wide": 1280, "search-unread-phone": 390} {
+		u.resize(width)
+		u.checkLayout(axe, name)
+	}
 }
