@@ -338,7 +338,7 @@ var operations = map[string]operation{
 			"mail or folder; since: earliest modification time; until: latest modification time; " +
 			"with: address of a recipient or folder member; shared: only entries that others can open; " +
 			"content: also match the text of documents, subjects and correspondents, with quotes for exact words; " +
-			"person: name or address of a sender, a recipient, or the colleague who saved the newest version, " +
+			"person: name or address of a sender, a recipient, or the user who saved the newest version, " +
 			"which implies content; " +
 			"unread: only documents whose text is not fully searchable, with the reason, which implies content; " +
 			"limit: maximum number of entries, 100 by default" + outsidersParam,

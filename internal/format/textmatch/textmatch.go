@@ -3,6 +3,7 @@
 package textmatch
 
 import (
+	"cmp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -47,7 +48,7 @@ type Query []Term
 var straightQuotes = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`, "＂", `"`, "「", `"`, "」", `"`)
 
 // Parse splits a search string. An unclosed quote extends to the end. An asterisk counts as a space, so that
-// "*.pdf" finds the names that a wildcard would.
+// "*.pdf" finds the names that a wildcard would. Punctuation after a word is dropped, as in "Dupont, Claire".
 func Parse(text string) (q Query) {
 	for i, part := range strings.Split(straightQuotes.Replace(text), `"`) {
 		terms := []string{part}
@@ -55,7 +56,11 @@ func Parse(text string) (q Query) {
 			terms = strings.Fields(strings.ReplaceAll(part, "*", " "))
 		}
 		for _, typed := range terms {
-			q = q.appendTerm(typed, i%2 == 1)
+			isQuoted := i%2 == 1
+			if !isQuoted {
+				typed = cmp.Or(strings.TrimRight(typed, ".,:;!?"), typed)
+			}
+			q = q.appendTerm(typed, isQuoted)
 		}
 	}
 	return q

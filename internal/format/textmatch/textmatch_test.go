@@ -11,7 +11,7 @@ func TestMatches(t *testing.T) {
 	for query, want := range map[string]bool{
 		"": true, "ETE devis": true, "0815 muller": true, "re-2026": true, "strasse lodz office oeuvre": true, "ガス\u3000合同": true,
 		`"devis été"`: true, "„devis ete": true, `"été devis"`: false, "“pdf müller”": false, "devis hiver": false, "カス": false,
-		"dev*.pdf": true, `"dev*"`: false,
+		"dev*.pdf": true, `"dev*"`: false, "Straße: Devis, été?": true, `"devis,"`: false, ";": false,
 	} {
 		if got := Parse(query).Matches(fields...); got != want {
 			t.Errorf("%q: got %v", query, got)

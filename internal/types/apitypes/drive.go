@@ -217,7 +217,7 @@ type SearchRequest struct {
 	Content   bool // also match contents and messages, and set DriveEntry.Match
 
 	// These imply Content.
-	Person string // a correspondent of the caller's messages, or the colleague who saved the newest version
+	Person string // a correspondent of the caller's messages, or the user who saved the newest version
 	Unread bool   // only documents whose text is not fully searchable
 }
 

@@ -48,7 +48,7 @@ valise search --with partner@example.net quote`,
 		c.Flags.StringVar(&c.opt.search.With, "with", "",
 			"only files that you sent to this email `ADDRESS`, or that are in a folder shared with it")
 		c.Flags.StringVar(&c.opt.search.Person, "person", "",
-			"only files with this `NAME` or address as a sender or recipient, or that this colleague saved")
+			"only files with this `NAME` or address as a sender or recipient, or that this user saved last")
 		c.Flags.BoolVar(&c.opt.search.Unread, "unread", false, "only documents whose text is not fully searchable, with the reason")
 		c.Flags.IntVar(&c.opt.limit, "limit", 100, "maximum `NUMBER` of results, up to 1000 (default: 100)")
 		c.Flags.BoolVar(&c.opt.search.Shared, "shared", false, "only files that other people can open")
@@ -132,7 +132,9 @@ func (c *call) printMatches(found api.SearchResult, isUnreadList bool) {
 			fmt.Fprintf(c.Stdout, "    %s\n", searchtext.Message(i18n.English, m))
 		}
 	}
-	if len(found.Entries) == 0 {
+	if len(found.Entries) == 0 && isUnreadList {
+		fmt.Fprintln(c.Stderr, "No unread documents found.")
+	} else if len(found.Entries) == 0 {
 		fmt.Fprintln(c.Stderr, "No results found.")
 	}
 	if notice := searchtext.Coverage(i18n.English, found.Coverage); notice != "" {

@@ -64,7 +64,7 @@ func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) searc
 
 // authorFinder returns search.Space.Author. It reveals no more than a file's list of versions, and so needs the same right.
 func (v view) authorFinder(mayRead bool) func(authz.FileID) string {
-	names := map[authz.AccountID]string{v.Account: ""}
+	names := map[authz.AccountID]string{}
 	return func(id authz.FileID) string {
 		file, newest, err := drive.Newest(v.Tx, id)
 		if err != nil || !mayRead {

@@ -97,7 +97,7 @@ func TestPersonFilterFindsWhatAColleagueSaved(t *testing.T) {
 	bob.Save("", "private.txt", "budget")
 	bob.ShareFile(bob.Save("", "single.txt", "other").ID, ann, "read")
 	wantFound(t, ann.Client, "budget", "anns.txt", "bobs.txt")
-	for _, c := range [][3]string{{"budget", "bob", "bobs.txt"}, {"single", bob.Address, "single.txt"}, {"budget", "carol", ""}} {
+	for _, c := range [][3]string{{"budget", "bob", "bobs.txt"}, {"single", bob.Address, "single.txt"}, {"budget", "ann", "anns.txt"}} {
 		nodetest.WantEqual(t, c[0]+" by "+c[1], namesFound(t, ann.Client, api.SearchRequest{Words: c[0], Person: c[1]}), c[2])
 	}
 }

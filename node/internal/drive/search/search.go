@@ -63,7 +63,7 @@ type Space struct {
 	Singles []drivetree.Entry // outside those drives
 	// Includes reports whether the caller may see a folder's children. It is nil if there is no restriction.
 	Includes func(drive authz.AccountID, folder authz.FileID) bool
-	// Author returns the folded name and address of the colleague who saved a file's newest version, or "".
+	// Author returns the folded name and address of the user who saved a file's newest version, or "".
 	Author func(authz.FileID) string
 	// Open returns an entry, or drivetree.ErrNotFound if the caller cannot see it.
 	Open func(authz.FileID) (drivetree.Entry, apitypes.DriveEntry, error)
