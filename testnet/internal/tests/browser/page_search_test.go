@@ -48,6 +48,7 @@ func TestSearchShowsPassagesAndMessages(t *testing.T) {
 	u.waitUntil(`document.querySelector('#files .match')?.textContent.includes('may be damaged') ?? false`)
 	for name, width := range map[string]int{"search-unread-wide": 1280, "search-unread-phone": 390} {
 		u.resize(width)
+		u.waitUntil(`(m => m.getBoundingClientRect().bottom <= m.parentNode.getBoundingClientRect().bottom)(document.querySelector('#files .match'))`)
 		u.checkLayout(axe, name)
 	}
 }

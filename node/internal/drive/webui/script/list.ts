@@ -172,7 +172,7 @@ function renderEntries() {
   renderedOrder = order
   fillGroups(nodes)
   table.classList.toggle('tiles', state.gridView)
-  table.classList.toggle('matches', !state.gridView && state.shown.some(e => e.match?.passage || e.match?.message))
+  table.classList.toggle('matches', !state.gridView && state.shown.some(({ match }) => match?.passage || match?.message || match?.state))
   table.hidden = !nodes.length
   if (hadFocus && document.activeElement === document.body) {
     const target = current?.link ?? byId('main')
