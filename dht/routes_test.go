@@ -18,6 +18,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/protocol"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/valise-mail/valise/internal/netio/freeport"
 )
 
 // These tests cover the Kademlia DHT in which nodes find content. A node announces the "root" (content ID) of data that
@@ -123,7 +125,15 @@ func TestHoldersOmitsRemovedMember(t *testing.T) {
 func TestRestartedMemberRejoinsRouting(t *testing.T) {
 	t.Parallel()
 	cluster := newTestCluster(t)
-	nodes := cluster.startMembers(2)
+	// The kernel could give a port of its own choice to another process while the node is stopped.
+	nodes := cluster.startMembers(2, func(cfg *Config) {
+		base, err := freeport.ListenBase()
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.BulkListen = addrs(fmt.Sprint("/ip4/127.0.0.1/tcp/", base))
+		cfg.LedgerListen = addrs(fmt.Sprint("/ip4/127.0.0.1/tcp/", base+1))
+	})
 	a, b := nodes[0], nodes[1]
 	root := rootCID(t, "a file")
 	key, oldConfig := b.config.Key, b.config
