@@ -29,9 +29,9 @@ func (r *reader) readCompound(ctx context.Context, format Format, file *io.Secti
 	case c.entry("EncryptedPackage") != nil:
 		return errEncrypted
 	case c.entry("WordDocument") != nil:
-		format, err = LegacyWord, r.readWord(c)
+		format, err = LegacyWord, r.readWord(ctx, c)
 	case c.entry("Workbook") != nil:
-		format, err = LegacyExcel, r.readExcel(c)
+		format, err = LegacyExcel, r.readExcel(ctx, c)
 	case c.entry("PowerPoint Document") != nil:
 		format, err = LegacyPowerPoint, r.readPowerPoint(c)
 	case c != nil && format == Mail:

@@ -1,6 +1,7 @@
 package extract
 
 import (
+	"context"
 	"slices"
 
 	"golang.org/x/text/encoding/charmap"
@@ -24,7 +25,7 @@ func (w wordFile) structure(fibOffset int) record {
 	return w.table.part(w.main.i32(fibOffset), w.main.i32(fibOffset+4))
 }
 
-func (r *reader) readWord(c compoundFile) error {
+func (r *reader) readWord(ctx context.Context, c compoundFile) error {
 	const isEncrypted, usesSecondTable, word95 = 0x0100, 0x0200, 105
 	header, tableName := c.header("WordDocument", 12), "0Table"
 	switch flags := header.u16(fibFlags); {
@@ -39,11 +40,11 @@ func (r *reader) readWord(c compoundFile) error {
 	if err != nil {
 		return err
 	}
-	return wordFile{streams[0], streams[1]}.read(&r.out)
+	return r.readWordText(ctx, wordFile{streams[0], streams[1]})
 }
 
-// read follows the piece table, which gives the place and the encoding of each range of characters.
-func (w wordFile) read(out *textBuilder) error {
+// readWordText follows the piece table, which gives the place and the encoding of each range of characters.
+func (r *reader) readWordText(ctx context.Context, w wordFile) error {
 	const properties, pieceTable, isNarrow = 1, 2, 1 << 30
 	clx := w.structure(fibPieces)
 	for clx.u8(0) == properties {
@@ -55,7 +56,7 @@ func (w wordFile) read(out *textBuilder) error {
 		return errNeedsConverter
 	}
 
-	p := wordParagraph{out: out, file: w, lists: w.readLists()}
+	p := wordParagraph{out: &r.out, file: w, lists: w.readLists()}
 	var run characterRun
 	remaining := maxSource
 	for i := range count {
@@ -73,6 +74,9 @@ func (w wordFile) read(out *textBuilder) error {
 			}
 			if remaining--; remaining < 0 {
 				return errLimit
+			}
+			if err := r.advance(ctx, size); err != nil {
+				return err
 			}
 			if at < run.start || at >= run.end {
 				run = w.runAt(at)

@@ -40,6 +40,8 @@ type reader struct {
 	skipped   error // the first reason why a part was not read
 
 	depth, members, held, unpacked, conversions, scannedPages, xmlBytes int // for the limits
+
+	sinceYield int // bytes
 }
 
 // Read returns a document's text as valid UTF-8, with single spaces. An error is not the document's fault, so a later
@@ -91,6 +93,16 @@ func (r *reader) outcome(hasText bool) Outcome {
 		return part
 	}
 	return whole
+}
+
+// advance counts the bytes that a parser has consumed, and yields from time to time.
+func (r *reader) advance(ctx context.Context, bytes int) error {
+	const bytesPerYield = 128 << 10
+	if r.sinceYield += bytes; r.sinceYield < bytesPerYield {
+		return nil
+	}
+	r.sinceYield = 0
+	return r.Yield(ctx)
 }
 
 func (r *reader) skip(reason error) { r.skipped = cmp.Or(r.skipped, reason) }

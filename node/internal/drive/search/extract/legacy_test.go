@@ -1,7 +1,10 @@
 package extract
 
 import (
+	"bytes"
+	"context"
 	"encoding/binary"
+	"errors"
 	"testing"
 	"unicode/utf8"
 )
@@ -21,11 +24,19 @@ func FuzzOlderOfficeStreams(f *testing.F) {
 }
 
 func textOfStream(data record) map[Format]string {
-	var word, excel, slides textBuilder
-	_ = wordFile{data, data}.read(&word)
-	_ = readExcelStream(&excel, data)
+	word, excel := reader{Options: Options{Yield: context.Context.Err}}, reader{Options: Options{Yield: context.Context.Err}}
+	var slides textBuilder
+	_ = word.readWordText(context.Background(), wordFile{data, data})
+	_ = excel.readExcelStream(context.Background(), data)
 	_ = readSlideStream(&slides, data, len(data)-28)
-	return map[Format]string{LegacyWord: string(word.text), LegacyExcel: string(excel.text), LegacyPowerPoint: string(slides.text)}
+	return map[Format]string{LegacyWord: string(word.out.text), LegacyExcel: string(excel.out.text), LegacyPowerPoint: string(slides.text)}
+}
+
+func TestLongWorkbookCanBeInterrupted(t *testing.T) {
+	r := reader{Options: Options{Yield: func(context.Context) error { return context.Canceled }}}
+	if err := r.readExcelStream(t.Context(), bytes.Repeat(excelStream(), 10_000)); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v after %d bytes of text", err, len(r.out.text))
+	}
 }
 
 func TestOlderOfficeStreams(t *testing.T) {

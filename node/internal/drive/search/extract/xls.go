@@ -1,6 +1,7 @@
 package extract
 
 import (
+	"context"
 	"errors"
 	"math"
 )
@@ -21,23 +22,26 @@ type xlsRecord struct {
 	stream record // after it
 }
 
-func (r *reader) readExcel(c compoundFile) error {
+func (r *reader) readExcel(ctx context.Context, c compoundFile) error {
 	streams, err := r.streams(c, "Workbook")
 	if err != nil {
 		return err
 	}
-	return readExcelStream(&r.out, streams[0])
+	return r.readExcelStream(ctx, streams[0])
 }
 
-func readExcelStream(out *textBuilder, stream record) (err error) {
+func (r *reader) readExcelStream(ctx context.Context, stream record) (err error) {
 	const biff8 = 0x0600
 	x := xlsRecord{stream: stream}
 	if x.next() != xlsStart || x.u16(0) != biff8 {
 		return errNeedsConverter
 	}
-	w := newWorkbook(out)
+	w := newWorkbook(&r.out)
 	for len(x.stream) > 0 && err == nil {
-		err = x.addTo(w, x.next())
+		kind := x.next()
+		if err = r.advance(ctx, 4+len(x.record)); err == nil {
+			err = x.addTo(w, kind)
+		}
 	}
 	return errors.Join(err, w.finish())
 }

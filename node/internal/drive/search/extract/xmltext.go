@@ -34,17 +34,13 @@ func (r *reader) newXMLReader() *xmlReader {
 }
 
 func (x *xmlReader) readPart(ctx context.Context, part io.Reader) error {
-	const bytesPerYield = 256 << 10
 	tokens := newXMLScanner(transform.NewReader(part, unicode.BOMOverride(transform.Nop)))
 	for tokens.Scan() {
-		before := x.xmlBytes
 		if x.xmlBytes += len(tokens.Bytes()); x.xmlBytes > maxXML {
 			return errLimit
 		}
-		if x.xmlBytes/bytesPerYield != before/bytesPerYield {
-			if err := x.Yield(ctx); err != nil {
-				return err
-			}
+		if err := x.advance(ctx, len(tokens.Bytes())); err != nil {
+			return err
 		}
 		if err := x.add(tokens.token()); err != nil {
 			return err
