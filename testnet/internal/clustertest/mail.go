@@ -104,6 +104,13 @@ func SendFile(
 	if err := cluster.Send(ctx, i, user, Recipients, Message(name, content)); err != nil {
 		t.Fatalf("send through %s: %v", cluster.Host(i).Name, err)
 	}
+	for ; ; index++ { // a notice to a user may arrive first
+		m, err := cluster.Mail.Next(ctx, index)
+		must.OK(t, err)
+		if slices.Contains(m.To, Recipients[0]) {
+			break
+		}
+	}
 	link := OnlyLink(t, ctx, cluster, index)
 	cluster.ExpectFile(link, content)
 	return link
