@@ -30,7 +30,7 @@ func (s *Server) properties(tx *folders.Tx, caller authtypes.Caller) webdav.Prop
 			return escape(s.Origin.JoinPath("drive", item.ID).String()), true
 		case xml.Name{Space: webdav.OwnCloudSpace, Local: "share-types"}:
 			return shareTypes(tx, item), caller.May(authz.Share, authz.Drive)
-		case xml.Name{Space: "http://open-collaboration-services.org/ns", Local: "share-permissions"}:
+		case xml.Name{Space: webdav.SharingSpace, Local: "share-permissions"}:
 			return strconv.Itoa(permissionsOf("write", item.Folder) | mayReshare), item.Managed()
 		case xml.Name{Space: webdav.NextcloudSpace, Local: "has-preview"}:
 			return strconv.FormatBool(!item.Folder && slices.Contains(thumbnails(), preview.Extension(item.Name))), true

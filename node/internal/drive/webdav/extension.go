@@ -18,10 +18,12 @@ import (
 
 // This file has the parts of the server that package nextcloud builds on.
 
-// The XML namespaces that responses bind to the prefixes "oc" and "nc". Some apps rely on those prefixes.
+// The XML namespaces that responses bind to the prefixes "oc", "nc" and "x1". Nextcloud's iOS app and macOS extension
+// find a property by its prefix, and ignore its namespace.
 const (
 	OwnCloudSpace  = ownCloudSpace
 	NextcloudSpace = "http://nextcloud.org/ns"
+	SharingSpace   = "http://open-collaboration-services.org/ns"
 )
 
 // A PropertyFunc returns the XML content of an item's property, and whether the item has it.

@@ -268,8 +268,8 @@ func escape(text string) string {
 	return b.String()
 }
 
-// tag formats an element for a response. It assumes that the response declares the prefixes d and oc, and no default
-// namespace.
+// tag formats an element for a response. It assumes that the response declares the prefixes d, oc and nc, and no
+// default namespace.
 func tag(name xml.Name, content string) string {
 	open := name.Local + ` xmlns="` + escape(name.Space) + `"`
 	end := name.Local
@@ -282,6 +282,8 @@ func tag(name xml.Name, content string) string {
 		open, end = "nc:"+name.Local, "nc:"+name.Local
 	case ownCloudSpace:
 		open, end = "oc:"+name.Local, "oc:"+name.Local
+	case SharingSpace:
+		open, end = "x1:"+name.Local+` xmlns:x1="`+SharingSpace+`"`, "x1:"+name.Local
 	}
 	if content == "" {
 		return "<" + open + "/>"
