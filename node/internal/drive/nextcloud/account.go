@@ -45,7 +45,7 @@ func (s *Server) capabilities(c call) (any, error) {
 		"version": object{"major": v.major, "minor": v.minor, "micro": 0, "string": v.String(), "edition": ""},
 		"capabilities": object{
 			"core":          object{"pollinterval": pollMilliseconds, "webdav-root": "remote.php/webdav", "status": v.status()},
-			"dav":           object{"chunking": "1.0", "bulkupload": "1.0"},
+			"dav":           davCapabilities(c.Request),
 			"checksums":     object{"supportedTypes": []string{"SHA1"}, "preferredUploadType": "SHA1"},
 			"files_sharing": sharing,
 			"files": object{
@@ -54,6 +54,25 @@ func (s *Server) capabilities(c call) (any, error) {
 			},
 		},
 	}, err
+}
+
+func davCapabilities(r *http.Request) object {
+	capabilities := object{"chunking": "1.0"}
+	if !hasBrokenBulkUpload(r.UserAgent()) {
+		capabilities["bulkupload"] = "1.0"
+	}
+	return capabilities
+}
+
+// hasBrokenBulkUpload reports whether a user agent is a desktop app older than 3.10. If one file of a bulk upload is
+// empty, such an app closes the connection without sending the body, and reports every file as failed.
+func hasBrokenBulkUpload(userAgent string) bool {
+	_, release, _ := strings.Cut(userAgent, " mirall/")
+	var major, minor int
+	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil {
+		return false
+	}
+	return major < 3 || major == 3 && minor < 10
 }
 
 // sharingCapabilities translates the sharing policy. The apps cannot create links that require email verification.
