@@ -13,14 +13,26 @@ import (
 
 // A ForeignError is a response that did not come from Valise. It implies nothing about the drive or the login, and the
 // request may have been executed.
-type ForeignError struct{ Status int }
+type ForeignError struct {
+	Status int
+	reason string // replaces the usual message for the status
+}
 
 // Foreign describes a response that did not come from Valise.
-func Foreign(resp *http.Response) error { return &ForeignError{resp.StatusCode} }
+func Foreign(resp *http.Response) error {
+	err := &ForeignError{Status: resp.StatusCode}
+	if resp.StatusCode == http.StatusProxyAuthRequired && requiresWindowsLogin(resp) {
+		err.reason = "the proxy requires a Windows login (Negotiate or NTLM), " +
+			"which works only on Windows, and only if HTTPS_PROXY is not set"
+	}
+	return err
+}
 
 func (e *ForeignError) Error() string {
 	status := fmt.Sprint(e.Status, " ", http.StatusText(e.Status))
 	switch {
+	case e.reason != "":
+		return e.reason
 	case e.Status == http.StatusProxyAuthRequired:
 		return "the proxy requires a user name and password; add them to HTTPS_PROXY"
 	case e.Status < 400, e.Status == http.StatusNetworkAuthenticationRequired:

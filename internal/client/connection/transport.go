@@ -1,5 +1,5 @@
-// Package connection connects a user's computer to a node. It detects connections that a change of network has broken,
-// and names what answers in the node's place.
+// Package connection connects a user's computer to a node. It finds the proxy, detects connections that a change of
+// network has broken, and names what answers in the node's place.
 package connection
 
 import (
@@ -22,7 +22,8 @@ const Timeout = 24 * time.Second
 var ErrLost = errors.New("the connection was lost")
 
 // NewTransport returns a transport whose connections fail within timeout of their peer's last packet. It takes the proxy
-// from the environment.
+// from the environment if HTTPS_PROXY, HTTP_PROXY or NO_PROXY is set, and otherwise from the settings of Windows or GNOME.
+// Connections to loopback addresses are always direct. All other requests must use HTTPS.
 func NewTransport(timeout time.Duration) *http.Transport {
 	dialer := net.Dialer{
 		Control:         limitUnsent,
@@ -31,8 +32,14 @@ func NewTransport(timeout time.Duration) *http.Transport {
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.TLSHandshakeTimeout = timeout
+	dial := dialer.DialContext
+	t.Proxy = environmentProxy
+	if !hasProxyVariable() {
+		t.Proxy = nil
+		dial = newProxyDialer(&dialer, findSystemRoute, systemLogin()).dial
+	}
 	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		socket, err := dialer.DialContext(ctx, network, addr)
+		socket, err := dial(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
