@@ -129,7 +129,7 @@ func addToGroup(r *request, name string, users []string) error {
 func addMembers(r *request) error {
 	users := pastedAddresses(r.field("add"))
 	if len(users) == 0 {
-		return invalid("add", r.T("users.error.invalid_email"))
+		return invalid("add", r.T("common.invalid_email"))
 	}
 	if err := addToGroup(r, r.field("name"), users); err != nil {
 		return blame(err, "add")
@@ -140,7 +140,7 @@ func addMembers(r *request) error {
 func removeMembers(r *request) error {
 	users := pastedAddresses(r.field("remove"))
 	if len(users) == 0 {
-		return invalid("remove", r.T("users.error.invalid_email"))
+		return invalid("remove", r.T("common.invalid_email"))
 	}
 	g, err := describeGroup(r, r.field("name"))
 	if err != nil {

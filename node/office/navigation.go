@@ -18,7 +18,7 @@ func (r *request) navigation() []console.Link {
 		{Path: "/admin/links", Icon: "link", Name: r.T("nav.links")},
 		{Path: "/admin/backups", Icon: "archive", Name: r.T("nav.backups")},
 		{Path: "/audit", Icon: "document", Name: r.T("nav.audit")},
-		{Path: partnersPath, Icon: "globe", Name: r.T("partners.title")},
+		{Path: partnersPath, Icon: "globe", Name: r.T("nav.partners")},
 		{Path: settingsPath, Icon: "sliders", Name: r.T("settings.title")},
 	}
 	markCurrent(sections, r.pagePath())

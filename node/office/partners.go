@@ -49,7 +49,7 @@ func showPartners(r *request) error {
 		view.Partners = append(view.Partners, partnerView{partner})
 	}
 	view.Partners, view.Pager = paginate(r, view.Partners)
-	return r.render("partners.html", r.T("partners.title"), view)
+	return r.render("partners.html", r.T("nav.partners"), view)
 }
 
 // changePartner performs the step that the field "do" names.

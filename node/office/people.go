@@ -217,6 +217,6 @@ func userMessage(lang web.Lang, err error) string {
 		{authz.ErrAddressTaken, i18n.Key("users.error.email_taken")},
 		{authz.ErrDisabled, i18n.Key("users.error.disabled")},
 		{authz.ErrGone, i18n.Key("users.error.being_deleted")},
-		{authz.ErrInvalid, i18n.Key("users.error.invalid_email")},
+		{authz.ErrInvalid, i18n.Key("common.invalid_email")},
 	})
 }

@@ -169,7 +169,7 @@ func renameUser(r *request) error {
 func setPrimaryAddress(r *request) error {
 	address, err := authz.ParseTypedAddress(r.field("address"))
 	if err != nil {
-		return invalid("address", r.T("users.error.invalid_email"))
+		return invalid("address", r.T("common.invalid_email"))
 	}
 	if !r.confirmed() {
 		return r.confirm(confirmation{
@@ -208,7 +208,7 @@ func setAliases(r *request) error {
 	for _, text := range pastedAddresses(r.field("aliases")) {
 		alias, err := authz.ParseTypedAddress(text)
 		if err != nil {
-			return invalid("aliases", text+": "+r.T("users.error.invalid_email"))
+			return invalid("aliases", text+": "+r.T("common.invalid_email"))
 		}
 		aliases = append(aliases, string(alias))
 		if !slices.Contains(user.Addresses, string(alias)) {

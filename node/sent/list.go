@@ -156,7 +156,7 @@ func (v *listView) sort(lang web.Lang, messages []*message) {
 		web.TextColumn("subject", lang.T("sent.subject"), (*message).Title),
 		web.TextColumn("to", lang.T("sent.to"), func(m *message) string { return strings.Join(m.To, " ") }),
 		web.NumberColumn("date", lang.T("sent.date"), func(m *message) int64 { return m.Created().Unix() }),
-		web.TextColumn("status", lang.T("partners.state.label"), func(m *message) string { return m.Status(lang) }),
+		web.TextColumn("status", lang.T("common.status"), func(m *message) string { return m.Status(lang) }),
 	)
 }
 

@@ -39,7 +39,7 @@ func (pages *Pages) requestPasswordReset(w http.ResponseWriter, r *http.Request)
 	v := forgotView{Address: r.PostFormValue("address")}
 	address, err := authz.ParseTypedAddress(v.Address)
 	if err != nil {
-		v.Problem = lang.T("users.error.invalid_email")
+		v.Problem = lang.T("common.invalid_email")
 		pages.sendForgotPassword(w, r, http.StatusUnprocessableEntity, v)
 		return
 	}
