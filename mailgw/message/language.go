@@ -51,7 +51,7 @@ func (m *Message) Language() string {
 
 	// Many mail clients declare the language of their user interface. The text's first words may contradict that.
 	declared := m.declaredLanguage()
-	if declared != "" && (opening == "" || opening == declared || slices.Contains(i18n.AppLanguages(), i18n.Lang(declared))) {
+	if declared != "" && (opening == "" || opening == declared || langdetect.IsPrimary(declared)) {
 		return declared
 	}
 

@@ -34,11 +34,17 @@ type Result struct {
 	Opening   string // the language of the first common word, which alone decides nothing
 }
 
+// IsPrimary reports whether a language needs less evidence than the others, which must also open the text. The set is
+// fixed, so that translating more pages does not change the language of anyone's mail.
+func IsPrimary(tag string) bool {
+	return slices.Contains([]i18n.Lang{i18n.English, i18n.German, i18n.Chinese}, i18n.Lang(tag))
+}
+
 // A profile is what the catalogue says about a language's texts.
 type profile struct {
 	tag     string
 	latin   bool
-	ofApp   bool   // one of the web app's languages
+	primary bool   // see IsPrimary
 	letters string // the lower-case letters of its alphabet beyond ASCII; empty if any may occur
 }
 
@@ -56,7 +62,7 @@ var profiles = sync.OnceValue(func() profileSet {
 		set.all = append(set.all, profile{
 			tag:     string(lang),
 			latin:   script.String() == "Latn",
-			ofApp:   slices.Contains(i18n.AppLanguages(), lang),
+			primary: IsPrimary(string(lang)),
 			letters: letters,
 		})
 		if lang == TraditionalChinese {
@@ -241,11 +247,11 @@ func detectByWords(text string, latin bool) Result {
 
 	opener := set.all[first]
 	found := Result{Opening: opener.tag}
-	isClear := !opener.ofApp && openingWords >= clearOpening
-	switch ofApp := winnerOf(counts, true /* onlyApp */); {
-	case !isClear && ofApp >= 0:
-		found.Language = set.all[ofApp].tag
-	case !opener.ofApp && (isClear || winnerOf(counts, false /* onlyApp */) == first) && opener.fits(text):
+	isClear := !opener.primary && openingWords >= clearOpening
+	switch primary := winnerOf(counts, true /* onlyPrimary */); {
+	case !isClear && primary >= 0:
+		found.Language = set.all[primary].tag
+	case !opener.primary && (isClear || winnerOf(counts, false /* onlyPrimary */) == first) && opener.fits(text):
 		found.Language = opener.tag
 	}
 	return found
@@ -275,15 +281,15 @@ func (set profileSet) wordsOf(text string) iter.Seq[string] {
 }
 
 // winnerOf returns the index of the language that leads clearly in counts, or -1.
-func winnerOf(counts []int, onlyApp bool) int {
+func winnerOf(counts []int, onlyPrimary bool) int {
 	best, most, second := -1, 0, 0
 	lead := minOpenerLead
-	if onlyApp {
+	if onlyPrimary {
 		lead = minLead
 	}
 	for i, count := range counts {
 		switch {
-		case onlyApp && !profiles().all[i].ofApp:
+		case onlyPrimary && !profiles().all[i].primary:
 		case count > most:
 			best, most, second = i, count, most
 		case count > second:
