@@ -17,6 +17,16 @@ import (
 // A Key identifies a message in the catalogue, such as "account.password.change".
 type Key string
 
+// isForConsole reports whether only operators see the message. Ordinary users may see any other.
+func (k Key) isForConsole() bool {
+	area, _, _ := strings.Cut(string(k), ".")
+	switch area {
+	case "audit", "console", "health", "partners", "role", "settings", "user", "users":
+		return true
+	}
+	return false
+}
+
 // A Message is an entry of the catalogue. It maps plural forms to texts. A message without plural forms has only
 // "other", and is a plain string in JSON.
 type Message map[string]string
@@ -85,7 +95,7 @@ type localeFile struct {
 
 // A summary holds the facts that are needed about every language.
 type summary struct {
-	size                 int // the number of messages
+	forUsers, forConsole int // numbers of messages
 	commonWords, letters string
 }
 
@@ -114,11 +124,18 @@ func parseLocale(fileName string) (messages map[Key]Message) {
 }
 
 func summarise(messages map[Key]Message) summary {
-	return summary{
-		size:        len(messages),
+	s := summary{
 		commonWords: messages[Key("mail.detection.common_words")]["other"],
 		letters:     messages[Key("mail.detection.letters")]["other"],
 	}
+	for key := range messages {
+		if key.isForConsole() {
+			s.forConsole++
+		} else {
+			s.forUsers++
+		}
+	}
+	return s
 }
 
 // DetectionHints returns a language's common words and its letters beyond ASCII. Either may be empty.

@@ -11,6 +11,9 @@
 // A key names the page or mail and the purpose of the message, not its wording. To reword a message, edit these files
 // only. Keys are sorted.
 //
+// Keys that start with "audit.", "console.", "health.", "partners.", "role.", "settings.", "user." or "users." are for the
+// operators' console only. Every other key is for ordinary users, and must be in all of [AppLanguages].
+//
 // Messages are plain text, never HTML. A name in braces is a placeholder. If the code passes the value "count", a
 // language may replace the text with an object of plural forms. The forms are named after the plural categories of
 // Unicode CLDR (zero, one, two, few, many and other), and "other" is required. A form such as "=1" matches exactly that
@@ -42,6 +45,6 @@
 //     "mail.detection.letters" lists the language's letters beyond ASCII; a text with others is not taken for it.
 //  4. Run "go test ./internal/i18n/... ./mailgw/message".
 //
-// Mail, the pages of links and the configuration then offer the language. The web app and the add-on offer it once it has
-// every message.
+// Mail, the pages of links and the configuration then offer the language. The apps and the add-on offer it once it has
+// every message for ordinary users, and the console once it has all messages.
 package i18n

@@ -29,11 +29,21 @@ var allLanguages = sync.OnceValue(func() []Lang {
 	return append([]Lang{English}, others...)
 })
 
-// AppLanguages returns those of Languages that have every message. Only they are offered in the web app and the add-on.
+// AppLanguages returns those of Languages that have every message that ordinary users see, which is every message but
+// the console's. Only they are offered in the web app, the desktop app and the add-on.
 func AppLanguages() []Lang { return slices.Clone(appLanguages()) }
 
 var appLanguages = sync.OnceValue(func() []Lang {
-	return slices.DeleteFunc(Languages(), func(l Lang) bool { return l.file().summary().size < English.file().summary().size })
+	return slices.DeleteFunc(Languages(), func(l Lang) bool {
+		return l.file().summary().forUsers < English.file().summary().forUsers
+	})
+})
+
+// consoleLanguages returns those of AppLanguages that also have every message of the console.
+var consoleLanguages = sync.OnceValue(func() []Lang {
+	return slices.DeleteFunc(AppLanguages(), func(l Lang) bool {
+		return l.file().summary().forConsole < English.file().summary().forConsole
+	})
 })
 
 // Supported reports whether the catalogue has the language l.
@@ -76,13 +86,13 @@ func Match(tag language.Tag) (lang Lang, ok bool) {
 	return "", false
 }
 
-// matchForApp is like Match for AppLanguages. It also accepts another script.
-func matchForApp(tag language.Tag) (lang Lang, ok bool) {
-	if lang, ok := Match(tag); ok && slices.Contains(appLanguages(), lang) {
+// matchAmong is like Match for some of the languages. It also accepts another script.
+func matchAmong(offered []Lang, tag language.Tag) (lang Lang, ok bool) {
+	if lang, ok := Match(tag); ok && slices.Contains(offered, lang) {
 		return lang, true
 	}
 	want, _ := tag.Base()
-	for _, l := range appLanguages() {
+	for _, l := range offered {
 		if base, _ := l.file().tag.Base(); base == want {
 			return l, true
 		}
@@ -91,8 +101,13 @@ func matchForApp(tag language.Tag) (lang Lang, ok bool) {
 }
 
 // ForApp returns the closest of AppLanguages.
-func ForApp(l Lang) Lang {
-	if lang, ok := matchForApp(l.file().tag); ok {
+func ForApp(l Lang) Lang { return closest(appLanguages(), l) }
+
+// ForConsole returns the closest language that has every message.
+func ForConsole(l Lang) Lang { return closest(consoleLanguages(), l) }
+
+func closest(offered []Lang, l Lang) Lang {
+	if lang, ok := matchAmong(offered, l.file().tag); ok {
 		return lang
 	}
 	return English
@@ -106,10 +121,20 @@ func ChooseForRecipient(accept string, fallback Lang) Lang { return choose(accep
 
 // ChooseForApp is like ChooseForRecipient, but always returns one of AppLanguages.
 func ChooseForApp(accept string, fallback Lang) Lang {
+	return chooseAmong(appLanguages(), accept, fallback)
+}
+
+// ChooseForConsole is like ChooseForApp, but only returns a language that has every message, so that no page of the
+// console mixes two languages.
+func ChooseForConsole(accept string, fallback Lang) Lang {
+	return chooseAmong(consoleLanguages(), accept, fallback)
+}
+
+func chooseAmong(offered []Lang, accept string, fallback Lang) Lang {
 	if fallback.Supported() {
-		fallback = ForApp(fallback)
+		fallback = closest(offered, fallback)
 	}
-	return choose(accept, matchForApp, fallback)
+	return choose(accept, func(tag language.Tag) (Lang, bool) { return matchAmong(offered, tag) }, fallback)
 }
 
 func choose(accept string, match func(language.Tag) (Lang, bool), fallback Lang) Lang {

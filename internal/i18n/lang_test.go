@@ -7,17 +7,39 @@ import (
 	"time"
 )
 
-func TestWebAppKeepsItsLanguages(t *testing.T) {
+func TestAppsAndConsoleKeepTheirLanguages(t *testing.T) {
 	t.Parallel()
-	for _, lang := range []Lang{English, German, Chinese} {
+	ofApps := []Lang{English, German, "es", "fr", Chinese}
+	ofConsole := []Lang{English, German, Chinese}
+	for _, lang := range ofApps {
 		for key := range English.Messages("") {
-			if lang.locale().messages[key] == nil {
+			isRequired := !key.isForConsole() || slices.Contains(ofConsole, lang)
+			if isRequired && lang.locale().messages[key] == nil {
 				t.Errorf("%s: %s is missing", lang, key)
 			}
 		}
 	}
-	if slices.Contains(AppLanguages(), "fr") {
-		t.Error("the web app offers a partial language")
+	if got := AppLanguages(); !slices.Equal(got, ofApps) {
+		t.Errorf("the apps offer %v, want %v", got, ofApps)
+	}
+	if got := consoleLanguages(); !slices.Equal(got, ofConsole) {
+		t.Errorf("the console offers %v, want %v", got, ofConsole)
+	}
+}
+
+func TestOnlyOperatorsSeeTheConsolesMessages(t *testing.T) {
+	t.Parallel()
+	forOperators := []string{
+		"node/office/",
+		"internal/types/mailreport/explain.go",
+		"node/internal/mail/compose/testmessage.go",
+		"node/internal/mail/mailbox/systemsender.go", // its test message
+	}
+	for _, ref := range findReferences(t) {
+		isAllowed := slices.ContainsFunc(forOperators, func(path string) bool { return strings.HasPrefix(ref.file, path) })
+		if ref.key.isForConsole() && !isAllowed {
+			t.Errorf("%s: %s is for the console, so not every language of the apps has it", ref.file, ref.key)
+		}
 	}
 }
 
@@ -59,7 +81,8 @@ func TestBrowserLanguagesAreMatchedByScript(t *testing.T) {
 		"zh-Hans-HK":         {Chinese, Chinese},
 		"zh":                 {Chinese, Chinese},
 		"PT-br":              {"pt", English},
-		"fr-CH, de;q=0.8":    {"fr", German},
+		"fr-CH, de;q=0.8":    {"fr", "fr"},
+		"it-CH, de;q=0.8":    {"it", German},
 		"sv, nl-BE;q=0.5":    {"nl", English},
 		"sv":                 {"it", English},
 		"und":                {"it", English},

@@ -52,7 +52,7 @@ func (p *Pages) handler(rt route) http.Handler {
 
 		r := &request{
 			Request: httpRequest, w: w, pages: p, config: p.config, route: rt, caller: caller, status: http.StatusOK,
-			lang: web.ChooseLang(httpRequest.Header.Get("Accept-Language"), p.config.Language),
+			lang: i18n.ChooseForConsole(httpRequest.Header.Get("Accept-Language"), p.config.Language),
 		}
 		if err := r.serve(); err != nil {
 			r.fail(err)
