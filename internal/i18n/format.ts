@@ -38,7 +38,7 @@ export function sizeText(t: Translate, bytes: number) {
   let value = Math.round(bytes)
   if (value < 1000) return `${value} ${t('format.byte_unit', { count: value })}`
   let unit = ''
-  for (unit of ['kB', 'MB', 'GB', 'TB', 'PB', 'EB']) {
+  for (unit of t('format.size_units').split(' ')) {
     value /= 1000
     if (value < 999.5) break
   }

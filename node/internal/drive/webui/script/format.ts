@@ -23,7 +23,7 @@ export const formatSize = (bytes: number) => sizeText(t, bytes)
 export function formatQuota(bytes: number) {
   if (bytes % 1e9 === 0) return formatSize(bytes)
   const power = [4, 3, 2].find(exponent => bytes % 1024 ** exponent === 0)
-  return power ? `${bytes / 1024 ** power} ${['MiB', 'GiB', 'TiB'][power - 2]}` : formatSize(bytes)
+  return power ? `${bytes / 1024 ** power} ${t('format.binary_units').split(' ')[power - 2]}` : formatSize(bytes)
 }
 
 export const formatDateTime = (time: string) => dateTimeText(t, new Date(time))
