@@ -22,6 +22,9 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 		"a400010161610301181a63610a62": &Account{
 			ID: "a", Status: Active, AttachFor: "a\nb",
 		},
+		"a600010161610301181b626672181c626465181d02": &Account{
+			ID: "a", Status: Active, ChosenLanguage: "fr", BrowserLanguage: "de", BrowserLanguageSince: time.Unix(2, 0).UTC(),
+		},
 		"a80001016170026003600560068200f60af50ba161636167":           &Provider{Name: "p", LinkByEmail: true, SyncGroups: map[string]string{"c": "g"}},
 		"a50001015820" + strings.Repeat("00", 32) + "02616103010cf5": &LogIn{Account: "a", Kind: Browser, ViaProvider: true},
 	} {

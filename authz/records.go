@@ -85,7 +85,7 @@ type Account struct {
 	Deleted time.Time `cbor:"6,keyasint,omitzero"`   // when its deletion began
 	Quota   int64     `cbor:"20,keyasint,omitempty"` // in bytes; 0 means the organisation's default; see NoQuota
 	// Language is the language of the link text in the account's messages, as a tag such as "de". If it is empty, each
-	// message's own language is used.
+	// message's own language is used. An operator sets it.
 	Language string `cbor:"21,keyasint,omitempty"`
 	// Former lists addresses that were reassigned to other accounts. Links sent from them keep working.
 	Former []Address `cbor:"22,keyasint,omitempty"`
@@ -113,6 +113,13 @@ type Account struct {
 	// AttachFor lists the addresses and domains to which the user sends attachments instead of links, one per line. It is
 	// a single string because every request decodes the account.
 	AttachFor string `cbor:"26,keyasint,omitempty"`
+	// ChosenLanguage is the language in which the user has chosen to see pages, notices and apps, as a tag such as "fr".
+	// Like BrowserLanguage, it never applies to anything that recipients see.
+	ChosenLanguage string `cbor:"27,keyasint,omitempty"`
+	// BrowserLanguage is the language of the browser that the user last used, if it is supported. It last changed at
+	// BrowserLanguageSince.
+	BrowserLanguage      string    `cbor:"28,keyasint,omitempty"`
+	BrowserLanguageSince time.Time `cbor:"29,keyasint,omitzero"`
 }
 
 // NoQuota lets an account store any number of bytes.

@@ -289,6 +289,29 @@ func TestConnectorBouncesMalformedRecipients(t *testing.T) {
 	}
 }
 
+// frenchDirectory is a Directory in which Ann reads notices in French.
+type frenchDirectory struct{ *fakeBackend }
+
+func (frenchDirectory) NoticeLanguage(address string) string {
+	return map[string]string{"ann@example.org": "fr"}[address]
+}
+
+func TestConnectorBouncesInTheSendersLanguage(t *testing.T) {
+	t.Parallel()
+	c := startConnector(t, hopOptions{}, func(_ *Port, backend *fakeBackend) {
+		backend.configure = func(c *Config) { c.Directory = frenchDirectory{backend} }
+	})
+	host := c.connect()
+	host.expect("250", "MAIL FROM:<ann@example.org>")
+	host.expect("250", "RCPT TO:<bob>")
+	host.expect("250", "RCPT TO:<carl@example.com>")
+	host.sendBDAT(secretLine + tenantLine + messageWithAttachment(10))
+	mails := c.hop.mails()
+	if len(mails) != 2 || !strings.Contains(mails[0].data, "Votre message") {
+		t.Errorf("want a bounce in French and a message; got %v", mails)
+	}
+}
+
 func FuzzConnectorRemovesOnlyTheSecret(f *testing.F) {
 	f.Add("A: b\r\n c\r\n\r\nbody", "")
 	f.Add("A: b\n\n0123", "x")

@@ -12,6 +12,7 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/mailgw/internal/dsn"
 )
 
@@ -115,12 +116,16 @@ func (s *connectorSession) sendBounce(failed []dsn.Undelivered) error {
 	cfg := &s.srv.gateway.cfg
 	// A bounce that is repeated after a retry has the same Message-ID, so that the mailbox can drop it.
 	id := sha256.Sum256(append([]byte(failed[0].To), s.header...))
+	lang := cfg.Language
+	if source, ok := cfg.Directory.(mailhooks.NoticeLanguageSource); ok {
+		lang = cmp.Or(source.NoticeLanguage(s.from), lang)
+	}
 	report := dsn.Report{
 		ID:          [16]byte(id[:]),
 		Hostname:    cfg.Hostname,
 		From:        s.srv.port.Connector.postmaster(),
 		To:          s.from,
-		Lang:        cfg.Language,
+		Lang:        lang,
 		At:          cfg.Clock(),
 		Arrived:     cfg.Clock(),
 		Header:      s.header,

@@ -45,6 +45,9 @@ type accountView struct {
 	RejectedName string
 	NameManaged  bool // by a directory
 
+	Language  web.Lang // the user's choice, if any
+	Languages []web.Lang
+
 	AttachList, AttachListProblem string // the recipients who get ordinary attachments
 	Mail                          mailhooks.SenderStatus
 
@@ -81,6 +84,7 @@ var doneMessages = map[string]i18n.Key{
 	"removed":  "account.done.passkey_removed",
 
 	"name":        "account.done.name_saved",
+	"language":    "account.done.language_saved",
 	"attachments": "account.done.attach_list_saved",
 }
 
@@ -188,6 +192,8 @@ func (v *accountView) load(
 		return err
 	}
 	v.Name = account.Name
+	v.Language = web.Lang(account.ChosenLanguage)
+	v.Languages = i18n.AppLanguages()
 	if v.AttachListProblem == "" {
 		v.AttachList = account.AttachFor
 	}

@@ -386,6 +386,9 @@ func (pages *Pages) userInfo(r *http.Request) (map[string]any, error) {
 		if err != nil {
 			return err
 		}
+		if a.ChosenLanguage != "" {
+			info["locale"] = a.ChosenLanguage // OpenID Connect Core 1.0, section 5.1
+		}
 		address, err := firstAddress(tx, caller.Account)
 		info["name"], info["email"] = a.Name, address
 		return err

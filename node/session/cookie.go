@@ -110,7 +110,13 @@ func (auth *Authenticator) startSessionWith(
 		if err = resolve(tx, &login); err != nil {
 			return err
 		}
-		return authz.PutLogIn(tx, login)
+		if err = authz.PutLogIn(tx, login); err != nil {
+			return err
+		}
+		if lang, ok := browserLanguage(r); ok {
+			return recordBrowserLanguage(tx, login.Account, lang, now)
+		}
+		return nil
 	})
 	if err != nil {
 		return err

@@ -94,6 +94,7 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 		mux.HandleFunc("POST /account/"+path, pages.form(pages.accountForm(path, action)))
 	}
 	mux.HandleFunc("POST /account/name", pages.form(pages.accountForm("", pages.saveName)))
+	mux.HandleFunc("POST /account/language", pages.form(pages.accountForm("", pages.saveLanguage)))
 	mux.HandleFunc("POST /account/attachments", pages.formUpTo(maxAttachListForm, pages.accountForm("", pages.saveAttachList)))
 
 	mux.HandleFunc("GET /welcome", pages.showWelcome)
@@ -149,7 +150,7 @@ func (pages *Pages) formUpTo(maxBytes int64, next http.HandlerFunc) http.Handler
 type formAction func(w http.ResponseWriter, r *http.Request, caller Caller) (done string, err error)
 
 // accountForm runs action for a logged-in browser, and then passes path to Config.Changed. path is empty for actions
-// that record their own audit event.
+// that record their own audit event, or need none.
 func (pages *Pages) accountForm(path string, action formAction) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		caller, err := pages.auth.callerFromForm(r)

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -113,6 +114,8 @@ type Authenticator struct {
 	hasher     *hasher
 	linkQueues linkQueues
 	throttle   *throttle
+
+	languageWriteFailed atomic.Int64 // when a browser's language could last not be recorded, in Unix seconds
 }
 
 // New returns an Authenticator.

@@ -15,15 +15,16 @@
 //     dir="auto">. For a sentence that contains such names, pass Lang.Parts to the template "isolated".
 //   - Texts come from the catalogue in internal/i18n, as in {{$l.T "key"}}. They are plain text and are escaped like
 //     any other value. German texts use the formal "Sie".
-//   - The language is chosen by Accept-Language. There is no switch on the page, because it would need a cookie, or a
-//     parameter that is forwarded along with links.
+//   - The language is chosen by Accept-Language. The app server puts a logged-in user's own choice first in that
+//     header. Recipients' pages have no switch, because it would need a cookie, or a parameter that is forwarded along
+//     with links.
 //   - Times are labelled with their zone, which is the reader's if TimeZone knows it, and otherwise UTC. Recipients'
 //     pages always use UTC, because they have no script. Sizes use decimal units.
 //   - Pages must work with a keyboard, a screen reader, a phone, dark mode, forced colours and in print. A test checks
 //     for a contrast ratio of at least 4.5.
 //
 // The German terms are Meine Dateien, Anhänge, Papierkorb, Gesendet, Mein Konto, Postfach, Version, geteilter Ordner,
-// anmelden, Knoten (node), Rolle (role) and Prüfer (auditor).
+// anmelden, Knoten (node), Rolle (role) and Prüfer (auditor). French texts use "vous", and Spanish texts "usted".
 //
 // The style sheet is a separate, cacheable asset. Inlining it would save a request, but would add it to every error
 // page, which is the most common response to unauthenticated clients.

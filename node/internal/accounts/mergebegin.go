@@ -42,6 +42,7 @@ func beginMerge(tx authz.ReadWriter, m drivetree.Merge, reassign reassignFunc) e
 	}
 
 	into.Name = cmp.Or(into.Name, from.Name)
+	into.ChosenLanguage = cmp.Or(into.ChosenLanguage, from.ChosenLanguage)
 	into.AttachFor = strings.Join(slices.Compact(slices.Sorted(strings.FieldsSeq(into.AttachFor+"\n"+from.AttachFor))), "\n")
 	into.AddressUntrusted = into.AddressUntrusted || from.AddressUntrusted
 	into.ProveAnew = max(into.ProveAnew, from.ProveAnew)

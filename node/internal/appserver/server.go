@@ -68,7 +68,7 @@ func New(cfg Config) (a *Server, err error) {
 	for _, host := range append([]string{cfg.Origin.Host}, cfg.Hosts...) {
 		a.currentHosts[web.CanonicalHost(cfg.Origin.Scheme, host)] = true
 	}
-	a.Mux.HandleFunc("GET /prove", a.verifyByLogin)
+	a.Mux.HandleFunc("GET "+verifyPath, a.verifyByLogin)
 	a.Mux.HandleFunc("GET "+authtypes.WelcomePath, a.serveWelcome)
 
 	a.Theme, err = web.New(cfg.Organisation)
@@ -171,11 +171,20 @@ func (a *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if knownHost && r.Header.Get("Origin") == a.cfg.Origin.Scheme+"://"+a.cfg.Origin.Host {
 		r.Host = a.cfg.Origin.Host // a proxy may have rewritten Host, and the CSRF check compares it with Origin
 	}
+	if knownHost && mayUseChosenLanguage(r.URL.Path) {
+		r = a.cfg.Authenticator.Localize(r)
+	}
 	if _, pattern := a.Mux.Handler(r); knownHost && pattern != "" {
 		httpserver.WithConfirmations(a.cfg.Unapplied, a.Mux).ServeHTTP(w, r)
 		return
 	}
 	a.serveUnrouted(w, r, knownHost)
+}
+
+// mayUseChosenLanguage excludes the page that users see as recipients of a link. It also saves a lookup for the API, which
+// is not translated.
+func mayUseChosenLanguage(urlPath string) bool {
+	return urlPath != verifyPath && !strings.HasPrefix(urlPath, "/api/")
 }
 
 // serveUnrouted handles a request that matches no route. It serves a static asset, the home page or an error.

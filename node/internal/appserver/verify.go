@@ -11,6 +11,8 @@ import (
 	"github.com/valise-mail/valise/node/web"
 )
 
+const verifyPath = "/prove"
+
 // verifyByLogin sends a logged-in user back to a link, with a short-lived token that proves their identity to the files
 // server.
 func (a *Server) verifyByLogin(w http.ResponseWriter, r *http.Request) {

@@ -30,6 +30,7 @@ func (c *Collector) MailAdministrators(ctx context.Context, subject, text string
 			Sender:  to,
 			To:      to,
 			Lang:    i18n.English,
+			Closest: func(i18n.Lang) i18n.Lang { return i18n.English }, // findings are not translated
 			Compose: func(i18n.Lang) (string, string) { return subject, text },
 		})
 		cancel()

@@ -25,6 +25,7 @@ type Tab struct {
 	Location *url.URL
 	Status   int
 	Page     string
+	Language string // the Accept-Language header; optional
 }
 
 // NewTab returns a tab for the node's app server, without a login.
@@ -52,6 +53,9 @@ func (b *Tab) send(method, target, contentType string, content io.Reader) *Tab {
 		"Accept":       {"text/html"},
 		"Content-Type": {contentType},
 		"Referer":      {b.Location.String()},
+	}
+	if b.Language != "" {
+		r.Header.Set("Accept-Language", b.Language)
 	}
 	resp := must.Value[*http.Response](b.t)(b.client.Do(r))
 	defer resp.Body.Close()

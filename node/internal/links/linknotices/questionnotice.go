@@ -32,6 +32,7 @@ func (s *Notifier) sendQuestion(ctx context.Context, q question, sealedThread st
 	page := s.Core.App().JoinPath(QuestionPath, sealed).String()
 	return s.Core.Mailboxes.Notify(ctx, mailbox.Notice{
 		Account: q.Account, Sender: q.Address, To: q.Address, Lang: s.Core.Config.Language, InReplyTo: t.MessageID,
+		Closest: i18n.ForApp,
 		Compose: func(lang i18n.Lang) (subject, text string) { return d.subject(lang, t), d.text(lang, page) },
 	})
 }

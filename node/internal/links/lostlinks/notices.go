@@ -160,8 +160,8 @@ func (f Notifier) send(ctx context.Context, n notice) error {
 	}
 
 	slices.SortFunc(messages, oldestFirst)
+	mail.Closest = i18n.ForApp // it quotes a page of the web app
 	mail.Compose = func(lang i18n.Lang) (subject, text string) {
-		lang = i18n.ForApp(lang) // it quotes a page of the web app
 		var list strings.Builder
 		for _, m := range messages[:min(len(messages), maxMailed)] {
 			list.WriteString("\n    " + losttext.Describe(lang, time.UTC, m))

@@ -258,7 +258,7 @@ func (m *Mailboxes) Mark(random []byte) []byte {
 
 var _ mailgw.Directory = Directory{}
 
-// LanguageOf returns an account's preferred language for messages, or "".
+// LanguageOf returns the language that an operator has set for an account's messages to others, or "".
 func (m *Mailboxes) LanguageOf(id authz.AccountID) string {
 	return records.ViewOr(m.Cluster.Ledger, "", func(tx *replication.Tx) (string, error) {
 		a, err := authz.LoadAccount(tx, id)

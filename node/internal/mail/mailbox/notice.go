@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
@@ -21,6 +22,8 @@ type Notice struct {
 	Lang      i18n.Lang     // used unless the recipient has a preferred language
 	InReplyTo string        // a Message-ID without brackets; optional
 	Compose   func(i18n.Lang) (subject, text string)
+	// Closest, if set, returns the language to use instead of a given one. It is for texts that not every language has.
+	Closest func(i18n.Lang) i18n.Lang
 	// Send, if set, submits the notice from Sender. The usual mailboxes are used only if it fails.
 	Send func(ctx context.Context, message []byte) error
 }
@@ -44,18 +47,10 @@ func (m *Mailboxes) Notify(ctx context.Context, n Notice) error {
 
 // renderer returns a function that writes a notice as a message.
 func (m *Mailboxes) renderer(n Notice) func(from authz.Address) []byte {
-	// Prefer the recipient's language. The lookup fails if the recipient has no account, and n.Lang then stays.
-	n.Lang = records.ViewOr(m.Cluster.Ledger, n.Lang, func(tx *replication.Tx) (i18n.Lang, error) {
-		box, err := authz.FindMailbox(tx, n.To)
-		if err != nil {
-			return "", err
-		}
-		recipient, err := authz.LoadAccount(tx, box.Account)
-		if err != nil || recipient.Language == "" {
-			return n.Lang, err
-		}
-		return i18n.ParseLang(recipient.Language)
-	})
+	n.Lang = cmp.Or(i18n.Lang(m.NoticeLanguage(string(n.To))), n.Lang)
+	if n.Closest != nil {
+		n.Lang = n.Closest(n.Lang)
+	}
 
 	// A notice has no code, but uses the same headers and encoding as a CodeMail.
 	mail := CodeMail{To: n.To, Lang: n.Lang, At: m.Cluster.Now(), Host: m.Config.Hostname, inReplyTo: n.InReplyTo, replyTo: n.ReplyTo}
@@ -66,6 +61,29 @@ func (m *Mailboxes) renderer(n Notice) func(from authz.Address) []byte {
 		return mail.render(subject, text)
 	}
 }
+
+// NoticeLanguage returns the language for mail to the user with this address: their own choice, or else the one that an
+// operator has set for the account, or else their browser's. It returns "" if there is none, or no such user.
+func (m *Mailboxes) NoticeLanguage(address string) string {
+	return records.ViewOr(m.Cluster.Ledger, "", func(tx *replication.Tx) (string, error) {
+		box, err := findMailbox(tx, address)
+		if err != nil {
+			return "", err
+		}
+		account, err := authz.LoadAccount(tx, box.Account)
+		for _, tag := range []string{account.ChosenLanguage, account.Language, account.BrowserLanguage} {
+			if i18n.Lang(tag).Supported() { // a newer release may have stored it
+				return tag, err
+			}
+		}
+		return "", err
+	})
+}
+
+var _ mailhooks.NoticeLanguageSource = Directory{}
+
+// NoticeLanguage implements mailhooks.NoticeLanguageSource.
+func (d Directory) NoticeLanguage(address string) string { return d.Mailboxes.NoticeLanguage(address) }
 
 // OrganisationName returns the name that mail uses for the organisation.
 func (m *Mailboxes) OrganisationName() string {

@@ -181,9 +181,10 @@ func (a Admin) testRoutes(ctx context.Context, routes []systemRoute, to authz.Ad
 }
 
 func (m *Mailboxes) testMessage(from, to authz.Address) []byte {
-	render := m.renderer(Notice{To: to, Lang: i18n.English, Compose: func(lang i18n.Lang) (subject, text string) {
+	compose := func(lang i18n.Lang) (subject, text string) {
 		return lang.T("console.mail.test.subject"), lang.T("console.mail.sender.test_text", "organisation", m.OrganisationName())
-	}})
+	}
+	render := m.renderer(Notice{To: to, Lang: i18n.English, Closest: i18n.ForConsole, Compose: compose})
 	return render(from)
 }
 

@@ -104,7 +104,11 @@ func (a *attempt) submitReport(recipients []recipient, retryUntil time.Time) err
 		return err
 	}
 
-	language := cmp.Or(a.outbox.mailboxes.LanguageOf(authz.AccountID(a.entry.Account)), a.outbox.cfg.Language)
+	language := cmp.Or(
+		a.outbox.mailboxes.NoticeLanguage(to),
+		a.outbox.mailboxes.LanguageOf(authz.AccountID(a.entry.Account)),
+		a.outbox.cfg.Language,
+	)
 	report := mailgw.Report{
 		Hostname: a.outbox.cfg.Hostname,
 		To:       to,
