@@ -40,7 +40,7 @@ type Config struct {
 	Organisation string   `toml:"organisation" comment:"The name of the organisation, usually its domain. Recipients see it on download pages."`
 	Site         string   `toml:"site" comment:"The physical location of this node. A site is a failure domain: all its nodes may fail together."`
 	Name         string   `toml:"name,omitempty" comment:"The name of this node in \"valise status\". If it is not set, the name of the site is used."`
-	Language     string   `toml:"language" comment:"The default language, such as en, fr or zh-TW. It is used for the text that Valise adds to a message if the message's language cannot be detected, and for web pages if the browser requests no supported language. The web app exists only in en, de and zh-CN."`
+	Language     string   `toml:"language" comment:"The default language, such as en, fr or zh-TW. It is used for the text that Valise adds to a message if the message's language cannot be detected, and for web pages if the browser requests no supported language. The web app exists only in en, de, es, fr and zh-CN, and the console only in en, de and zh-CN."`
 	Advertise    []string `toml:"advertise" comment:"The host names or IP addresses, without ports, at which other nodes can reach this node. If empty, the listen addresses are used."`
 
 	Listen Listen       `toml:"listen" comment:"The addresses that this node listens on, as host:port. An empty address disables that listener, but \"libp2p\" and \"ledger\" are required. On addresses other than loopback, SMTP and the web servers need a certificate."`

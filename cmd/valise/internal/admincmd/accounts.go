@@ -314,7 +314,10 @@ var accountLanguageCommand = command{
 Sets the language of the text that Valise adds to a user's messages in place of
 attachments. LANGUAGE is a tag such as "en", "fr" or "zh-TW", or "message". The
 default, "message", uses the language that each message is written in, or the
-language in valise.toml if that cannot be detected reliably.`,
+language in valise.toml if that cannot be detected reliably.
+
+Notices to the user are also written in LANGUAGE, unless the user has chosen a
+language under "My account".`,
 	Examples: `
 valise account language ann@example.org de`,
 	Flags: (*call).DirAndJSONFlags,
