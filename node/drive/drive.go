@@ -239,6 +239,7 @@ func replace(tx Tx, owner authz.AccountID, id authz.FileID, c Content, actor dri
 	if c.Modified == 0 { // the client sent no attributes, so a script stays executable
 		c.Executable = newest.Executable
 	}
+	c.FromOutside = c.FromOutside || newest.FromOutside // an edit does not remove a document's macros
 	updatesMessages := c.forMessages && newest.mailed != 0
 	if newest.Root.Equals(c.Root) && newest.Executable == c.Executable && !updatesMessages {
 		return f.file(id), nil

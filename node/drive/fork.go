@@ -56,6 +56,8 @@ func ForkVersions(tx Tx, sourceID, forkID authz.FileID, sentID authz.SendingID, 
 			Created:   v.Created,
 			Mailed:    v.mailed,
 			OnlyFor:   v.onlyFor,
+
+			Attributes: drivetree.Attributes{FromOutside: v.FromOutside},
 		})
 		tx.Put(versionByRootKey(forkID, root), encodeNumber(fork.Newest))
 		tx.Put(refKey(root, forkID), []byte{1})

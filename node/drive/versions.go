@@ -79,6 +79,7 @@ func NameVersion(tx authz.ReadWriter, id authz.FileID, number uint32, name strin
 // set the modification time after writing a file.
 func SetAttributes(tx authz.ReadWriter, id authz.FileID, a drivetree.Attributes, actor drivetree.Actor) error {
 	_, v, err := Newest(tx, id)
+	a.FromOutside = v.FromOutside
 	if err != nil || v.Attributes == a {
 		return err
 	}

@@ -58,6 +58,9 @@ type DriveEntry struct {
 type Attributes struct {
 	Modified   time.Time `json:"modified,omitzero"` // according to the client's clock
 	Executable bool      `json:"executable,omitempty"`
+	// The file came from outside the organisation, as an upload through a link or in incoming mail. Its later versions and
+	// its copies keep this mark.
+	FromOutside bool `json:"from_outside,omitempty"`
 }
 
 // LookupRequest identifies a file or folder by a path relative to In. An empty path refers to In itself.

@@ -224,6 +224,7 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 		if id == "" {
 			s.result.Deduplicated[i] = drive.Stores(tx, s.Sending.Account, f.Content.Root)
 			usesQuota = usesQuota || !s.result.Deduplicated[i]
+			f.Content.FromOutside = f.Content.FromOutside || s.Author != nil
 			var err error
 			id, err = l.attach(tx, s.newIDs[i], s.Sending, f)
 			if err != nil {

@@ -335,6 +335,8 @@ export type DriveChange = {
   drive?: string
   executable?: boolean
   folder?: boolean
+  /** The file came from outside the organisation, as an upload through a link or in incoming mail. Its later versions and its copies keep this mark. */
+  from_outside?: boolean
   /** never changes */
   id: string
   /** only in content searches */
@@ -392,6 +394,8 @@ export type DriveEntry = {
   drive?: string
   executable?: boolean
   folder?: boolean
+  /** The file came from outside the organisation, as an upload through a link or in incoming mail. Its later versions and its copies keep this mark. */
+  from_outside?: boolean
   /** never changes */
   id: string
   /** only in content searches */
@@ -936,6 +940,8 @@ export type MySharedFolder = {
   drive?: string
   executable?: boolean
   folder?: boolean
+  /** The file came from outside the organisation, as an upload through a link or in incoming mail. Its later versions and its copies keep this mark. */
+  from_outside?: boolean
   /** never changes */
   id: string
   /** only in content searches */
@@ -1284,6 +1290,8 @@ export type ShareFolderResponse = {
   drive?: string
   executable?: boolean
   folder?: boolean
+  /** The file came from outside the organisation, as an upload through a link or in incoming mail. Its later versions and its copies keep this mark. */
+  from_outside?: boolean
   /** never changes */
   id: string
   /** only in content searches */

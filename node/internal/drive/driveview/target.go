@@ -131,10 +131,10 @@ func (v View) fileTarget(file Entry, r apitypes.StoreRequest) (Target, error) {
 // AttributesOf converts a request's attributes to their stored form.
 func AttributesOf(a apitypes.Attributes) drivetree.Attributes {
 	if a.Modified.IsZero() {
-		return drivetree.Attributes{}
+		return drivetree.Attributes{FromOutside: a.FromOutside}
 	}
 	// The value 0 means unset, but archives often use the Unix epoch, so that time is stored as 1.
-	return drivetree.Attributes{Modified: cmp.Or(a.Modified.UnixNano(), 1), Executable: a.Executable}
+	return drivetree.Attributes{Modified: cmp.Or(a.Modified.UnixNano(), 1), Executable: a.Executable, FromOutside: a.FromOutside}
 }
 
 // ChangedError returns the error for a request that is based on an outdated version of e.

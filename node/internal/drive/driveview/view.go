@@ -255,6 +255,9 @@ func APIEntry(e drivetree.Entry) apitypes.DriveEntry {
 		result.CID = root.String()
 	}
 	result.Attributes = APIAttributes(e.Attributes)
+	if e.ReceivedIn != "" && e.ReceivedIn != drivetree.NotReceived { // older releases did not set the attribute
+		result.FromOutside = true
+	}
 	if !e.Deleted.IsZero() {
 		result.Deleted = new(e.Deleted)
 	}
@@ -264,6 +267,7 @@ func APIEntry(e drivetree.Entry) apitypes.DriveEntry {
 // APIAttributes is the inverse of AttributesOf.
 func APIAttributes(a drivetree.Attributes) (result apitypes.Attributes) {
 	result.Executable = a.Executable
+	result.FromOutside = a.FromOutside
 	if a.Modified != 0 {
 		result.Modified = time.Unix(0, a.Modified).UTC()
 	}

@@ -187,6 +187,7 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 
 	actor := drivetx.ActorOf(tx, nv.caller, nv.Now)
 	nv.uploaded.Content.Attributes = driveview.AttributesOf(r.Attributes)
+	nv.uploaded.Content.FromOutside = r.FromOutside || nv.caller.IsOutsider()
 	e, err := nv.addOrReplace(tx, t, actor)
 	if err != nil {
 		return err

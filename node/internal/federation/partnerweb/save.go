@@ -153,7 +153,8 @@ func (s *saveJob) copyFile(ctx context.Context, folderID string, f linktypes.Arc
 	content := s.library.Files.File(ctx, f.Size, f.Content)
 	defer content.Close()
 
-	request := api.StoreRequest{In: folderID, Path: f.Path, Beside: true, Attributes: api.Attributes{Modified: f.Changed}}
+	attributes := api.Attributes{Modified: f.Changed, FromOutside: true}
+	request := api.StoreRequest{In: folderID, Path: f.Path, Beside: true, Attributes: attributes}
 	entry, err := s.drive.Store(ctx, s.caller, request, content)
 	if err != nil {
 		return "", cmp.Or(content.Fault(), err)

@@ -93,6 +93,8 @@ type Newest struct {
 type Attributes struct {
 	Modified   int64 `cbor:"30,keyasint,omitempty"` // Unix nanoseconds, by the clock of the device that saved it
 	Executable bool  `cbor:"31,keyasint,omitempty"`
+	// FromOutside marks content from outside the organisation, which clients on Windows do not trust.
+	FromOutside bool `cbor:"32,keyasint,omitempty"`
 }
 
 // The tree's ledger records have keys that start with 't'. Ids and names contain no NUL, so it serves as the separator.
