@@ -110,7 +110,7 @@ func localName(name string) string {
 	if name == ".." {
 		return "__"
 	}
-	return strings.ReplaceAll(name, string(filepath.Separator), "_")
+	return strings.ReplaceAll(localfs.SystemNameRules().Substitute(name), "/", "_")
 }
 
 // download starts downloading e. It returns only errors that abort the whole copy.
@@ -134,9 +134,15 @@ func (c *Copier) download(ctx context.Context, e apitypes.DriveEntry, to string)
 	if err != nil {
 		return err
 	}
+	taken := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(children)) {
 		child := children[name]
 		child.Path = path.Join(e.Path, name)
+		if taken[foldName(localName(name))] { // by a substitute
+			c.fail(child.Path, errDuplicateName(localName(name)))
+			continue
+		}
+		taken[foldName(localName(name))] = true
 		if err := c.download(ctx, child, filepath.Join(to, localName(name))); err != nil {
 			return err
 		}
@@ -215,6 +221,9 @@ func (c *Copier) downloadFile(ctx context.Context, e apitypes.DriveEntry, to str
 		return err
 	}
 
+	if e.FromOutside {
+		localfs.MarkFromInternet(f)
+	}
 	modTime := downloadModTime(e)
 	modeErr := f.Chmod(mode)
 	timeErr := os.Chtimes(f.Name(), modTime, modTime)

@@ -27,11 +27,22 @@ const minDeltaSize = 256 << 10
 // its upload is aborted; otherwise the drive would store a mix of old and new content.
 type stableFile struct {
 	*os.File
-	stamp localfs.Stamp
+	stamp   localfs.Stamp
+	content io.ReaderAt
 }
+
+func newStableFile(f *os.File, stamp localfs.Stamp) *stableFile {
+	return &stableFile{File: f, stamp: stamp, content: localfs.Content(f)}
+}
+
+// ReadAt also works for the result of localfs.Yield.
+func (f *stableFile) ReadAt(p []byte, offset int64) (int, error) { return f.content.ReadAt(p, offset) }
 
 func openStable(name string) (*stableFile, error) {
 	f, err := os.Open(name)
+	if err == nil {
+		f, err = localfs.Yield(f)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +50,7 @@ func openStable(name string) (*stableFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &stableFile{f, info.Stamp}, nil
+	return newStableFile(f, info.Stamp), nil
 }
 
 var errModified = errhint.Add(errors.New("the file is being written to"),

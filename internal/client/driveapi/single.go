@@ -43,7 +43,7 @@ func (c *Client) Put(ctx context.Context, f File) (e apitypes.DriveEntry, err er
 	copier := &Copier{Client: c, Progress: cmp.Or(f.Progress, io.Discard)}
 	// A Copier that considers the server unreachable does not wait and retry. The caller has its own backoff.
 	copier.unreachable.Store(true)
-	file := &stableFile{f.File, f.Stamp}
+	file := newStableFile(f.File, f.Stamp)
 	// The size of the existing file is unknown. -1 keeps the upload from being skipped as identical.
 	t := target{
 		folder:     f.In,
@@ -125,7 +125,8 @@ func (c *Client) getReusingChunks(
 // chunksOf yields the chunks of files with their names. A read error skips the rest of that file.
 func chunksOf(keys chunking.ChunkKeys, files []*os.File) iter.Seq2[string, *io.SectionReader] {
 	return func(yield func(string, *io.SectionReader) bool) {
-		for _, f := range files {
+		for _, file := range files {
+			f := localfs.Content(file)
 			for chunk, err := range keys.Chunks(io.NewSectionReader(f, 0, math.MaxInt64)) {
 				if err == nil && !yield(string(chunk.Name[:]), io.NewSectionReader(f, chunk.Offset, chunk.Size)) {
 					return

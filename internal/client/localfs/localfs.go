@@ -15,13 +15,14 @@
 //	Valise's attribute     user.valise           none                  none
 //	CopyMetadata copies    owner, group,         owner, group,         nothing
 //	                       xattrs, ACL           xattrs
+//	Yield, Content         no effect             no effect             open only while reading
+//	InheritFlags copies    nothing               nothing               hidden, read-only
 //
 // A program that opens a file with O_NONBLOCK during the microseconds of the lease gets EAGAIN.
 package localfs
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -197,7 +198,7 @@ func (d *Dir) SetAttribute(data []byte) error { return SetAttribute(d.file, data
 
 // Sync flushes the directory to disk. It reports only EIO and ENOSPC, because not all systems support the operation.
 func (d *Dir) Sync() error {
-	if err := d.file.Sync(); errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
+	if err := d.file.Sync(); errors.Is(err, syscall.EIO) || IsDiskFull(err) {
 		return err
 	}
 	return nil
@@ -228,9 +229,9 @@ func (d *Dir) Exchange(name string, otherDir *Dir, otherName string) error {
 
 // Traits describes how a file system treats names and modes.
 type Traits struct {
-	FoldsNames   bool // names are case-insensitive
-	KeepsModes   bool
-	InvalidChars string // not allowed in names
+	NameRules
+	FoldsNames bool // names are case-insensitive
+	KeepsModes bool
 
 	// WeakIdentities means that a new file may get the Identity of a deleted one, and that a rename may change it.
 	WeakIdentities bool
@@ -242,13 +243,13 @@ type Traits struct {
 func (d *Dir) Probe(name string) Traits {
 	info, _ := d.Lookup(name)
 	_, err := d.Lookup(strings.ToUpper(name))
-	t := Traits{FoldsNames: err == nil, KeepsModes: info.Mode == 0o600}
+	t := Traits{NameRules: SystemNameRules(), FoldsNames: err == nil, KeepsModes: info.Mode == 0o600}
 	t.WeakIdentities = !d.hasStrongIdentities(info)
 	t.HidesEdits = !d.hasOwnChangeTime(name, info)
 
 	// FAT and exFAT reject the name "?" with one of these errors.
 	if err := d.WriteFile("?", nil, 0o600); errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrNotExist) {
-		t.InvalidChars = `"*:<>?\|`
+		t.InvalidChars = windowsInvalidChars
 	}
 	_ = d.Remove("?")
 	return t
@@ -263,14 +264,6 @@ func (d *Dir) hasOwnChangeTime(name string, before Info) bool {
 	after, err := d.Lookup(name)
 	_ = d.Chtimes(name, time.Time{}, time.Unix(0, before.Modified)) // only backup programs read it
 	return err == nil && after.Changed > after.Modified
-}
-
-// CheckName returns an error if name is not valid on this file system.
-func (t Traits) CheckName(name string) error {
-	if i := strings.IndexAny(name, t.InvalidChars); i >= 0 {
-		return fmt.Errorf("this file system does not allow %c in names; rename it in the drive", name[i])
-	}
-	return checkName(name)
 }
 
 // An Event names a directory entry that may have changed.

@@ -15,6 +15,9 @@ func CheckSpace(dir string, size int64) error {
 	return nil
 }
 
+// FreeSpace returns the bytes that a directory's disk has left for this user.
+func FreeSpace(dir string) (bytes int64, known bool) { return freeSpace(dir) }
+
 // NoSpace returns ENOSPC for a file of the given size.
 func NoSpace(size int64) error {
 	return fmt.Errorf("%w: the file needs %s", syscall.ENOSPC, units.FormatBinary(size))

@@ -25,9 +25,6 @@ func (d *Dir) RemoveFolder(name string) error {
 	return unix.Unlinkat(int(d.file.Fd()), name, unix.AT_REMOVEDIR)
 }
 
-// checkName accepts every name that the drive allows.
-func checkName(string) error { return nil }
-
 // SameDisk reports whether two files are on the same file system.
 func SameDisk(a, b string) bool {
 	var x, y unix.Stat_t

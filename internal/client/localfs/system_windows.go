@@ -53,7 +53,7 @@ func describe(h windows.Handle) (Info, error) {
 	err := windows.GetFileInformationByHandle(h, &s)
 
 	mode := uint32(syscall.S_IFREG)
-	if s.FileAttributes&windows.FILE_ATTRIBUTE_REPARSE_POINT != 0 {
+	if s.FileAttributes&windows.FILE_ATTRIBUTE_REPARSE_POINT != 0 && isLink(h) {
 		mode = syscall.S_IFLNK
 	} else if s.FileAttributes&windows.FILE_ATTRIBUTE_DIRECTORY != 0 {
 		mode = syscall.S_IFDIR
@@ -74,6 +74,15 @@ func describe(h windows.Handle) (Info, error) {
 	}
 	info := Info{Stamp: stamp, Device: uint64(s.VolumeSerialNumber), Links: uint64(s.NumberOfLinks)}
 	return info.withMode(mode | 0o666), err
+}
+
+// isLink reports whether a reparse point stands for another name, as a symbolic link or a junction does. Others, such as
+// the files of OneDrive and of deduplicated volumes, have their own content.
+func isLink(h windows.Handle) bool {
+	const nameSurrogate = 0x20000000
+	var info struct{ attributes, tag uint32 } // FILE_ATTRIBUTE_TAG_INFO
+	err := windows.GetFileInformationByHandleEx(h, windows.FileAttributeTagInfo, (*byte)(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)))
+	return err != nil || info.tag == 0 || info.tag&nameSurrogate != 0
 }
 
 // Describe returns the Info of an open file.
@@ -100,7 +109,18 @@ func (d *Dir) hasStrongIdentities(entry Info) bool {
 
 // RemoveFolder removes an empty folder. Unlike Remove, it never removes a file.
 func (d *Dir) RemoveFolder(name string) error {
-	return windows.RemoveDirectory(widePath(d.Name(), name))
+	path := widePath(d.Name(), name)
+	err := windows.RemoveDirectory(path)
+	// Explorer makes a folder read-only to give it a custom icon.
+	flags, flagsErr := windows.GetFileAttributes(path)
+	if err != windows.ERROR_ACCESS_DENIED || flagsErr != nil || flags&windows.FILE_ATTRIBUTE_READONLY == 0 {
+		return err
+	}
+	_ = windows.SetFileAttributes(path, flags&^windows.FILE_ATTRIBUTE_READONLY) // on failure, the next call fails too
+	if err = windows.RemoveDirectory(path); err != nil {
+		_ = windows.SetFileAttributes(path, flags)
+	}
+	return err
 }
 
 func (d *Dir) rename(name string, to *Dir, newName string, exchange bool) error {
@@ -118,14 +138,6 @@ func HasWriter(f *os.File) bool {
 		windows.CloseHandle(h)
 	}
 	return err == windows.ERROR_SHARING_VIOLATION
-}
-
-// checkName returns an error if Windows does not allow the name.
-func checkName(name string) error {
-	if !filepath.IsLocal(name) || strings.ContainsAny(name, `\<>:"|?*`) || strings.TrimRight(name, " .") != name {
-		return errors.New("this name is not allowed on Windows: rename it in the browser")
-	}
-	return nil
 }
 
 // NoFollow keeps os.OpenFile from following a symbolic link.
@@ -146,8 +158,8 @@ func CopyMetadata(_, _ *os.File) {}
 // BeginSync does nothing on this system.
 func BeginSync(*os.File, int64, int64) {}
 
-// ReleaseMapped does nothing on this system.
-func ReleaseMapped(uintptr, int64) {}
+// ReleaseMapped removes mapped pages from the working set, which is what VirtualUnlock does to pages that are not locked.
+func ReleaseMapped(address uintptr, size int64) { _ = windows.VirtualUnlock(address, uintptr(size)) }
 
 func freeSpace(dir string) (bytes int64, known bool) {
 	var free uint64
