@@ -165,15 +165,23 @@ func referencesInGo(name string, source []byte) ([]reference, error) {
 	}
 
 	var refs []reference
+	following := map[ast.Expr][]ast.Expr{} // the arguments after each argument, for f(Key("..."), name, value)
 	for n := range ast.Preorder(file) {
 		switch n := n.(type) {
 		case *ast.CallExpr:
+			for i, arg := range n.Args {
+				following[arg] = n.Args[i+1:]
+			}
 			if len(n.Args) == 0 || stringValue(n.Args[0]) == "" {
 				continue
 			}
 			ref := reference{file: name, key: Key(stringValue(n.Args[0]))}
-			for i := 1; i+1 < len(n.Args); i += 2 {
-				ref.valueNames = append(ref.valueNames, stringValue(n.Args[i]))
+			values := n.Args[1:]
+			if isKeyType(n.Fun) {
+				values = following[n]
+			}
+			for i := 0; i+1 < len(values); i += 2 {
+				ref.valueNames = append(ref.valueNames, stringValue(values[i]))
 			}
 			function := lastName(n.Fun)
 			ref.mayBeErrorPage = function == "WithText" || isKeyType(n.Fun)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // Some file systems reuse inodes, or change them in a rename. If a file is gone from its place there, and a new one has
@@ -62,14 +63,13 @@ func (e *engine) resolveAmbiguous(ctx context.Context, item syncItem) error {
 		return nil
 	}
 
-	action := "deleted"
+	notice := newNotice(i18n.Key("desktop.notice.renamed_or_deleted"), "name", e.path(remote, item.ID))
 	step := reconcile.Step{Kind: reconcile.Keep, Item: item.ID}
 	if item.Has(local) {
-		action = "replaced"
+		notice = newNotice(i18n.Key("desktop.notice.renamed_or_replaced"), "name", e.path(remote, item.ID))
 		step.Kind = reconcile.Split
 	}
-	e.reportf("On this disk, Valise cannot tell whether %s was renamed or %s. Its links keep their version, and that is downloaded "+
-		"again. Delete or overwrite it if that is what you meant.", e.path(remote, item.ID), action)
+	e.report(notice)
 	e.record(step)
 	return nil
 }

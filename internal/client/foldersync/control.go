@@ -82,7 +82,14 @@ func (f *folder) readControlRequest(r *http.Request, secret string) (q request, 
 		return q, false
 	}
 	// The directory is checked because a copy of the folder contains the same URL.
-	return q, q.Dir == f.Dir || q.Dir == f.displayDir()
+	return q, q.Dir == f.Dir || q.Dir == f.displayDir() || f.Virtual == nil && isSameFolder(q.Dir, f.Dir)
+}
+
+// isSameFolder recognises another path of a folder, such as through a bind mount or a second drive letter.
+func isSameFolder(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 func (c *controlServer) close() {

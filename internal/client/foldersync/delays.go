@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"syscall"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/backoff"
@@ -30,6 +29,7 @@ type delay struct {
 	// localParent is the item's folder on the disk, or 0. A change in it cuts the delay short.
 	localParent itemID
 	reason      string // the error, as shown to the user
+	cause       Cause  // only for the connection
 	rejected    bool   // see isRejected
 	awaitsSave  bool   // nothing has failed; see awaitSave
 	forbidden   bool   // the user lacks the permission
@@ -53,7 +53,7 @@ func (e *engine) retryLater(id itemID, err error) {
 		d.localParent = 0
 		d.length = max(d.length, time.Duration(len(e.delays))*delayPerRejectedItem)
 	}
-	if errors.Is(err, syscall.ENOSPC) || driveapi.Status(err) == http.StatusInsufficientStorage {
+	if localfs.IsDiskFull(err) || driveapi.Status(err) == http.StatusInsufficientStorage {
 		d.length = max(d.length, e.scaled(diskFullDelay))
 	}
 
@@ -67,6 +67,7 @@ func (e *engine) retryLater(id itemID, err error) {
 	}
 	// A file that a program is still writing needs neither a rescan nor a notification.
 	if errors.Is(err, errOpenForWriting) {
+		e.noteStuck(id, InUse, d.reason)
 		return
 	}
 
@@ -76,7 +77,7 @@ func (e *engine) retryLater(id itemID, err error) {
 	e.feed.hasUnreadChanges = true
 
 	if d.length > time.Second {
-		e.reportStuck(id, d.reason)
+		e.reportStuck(id, CauseOf(err), d.reason)
 	}
 }
 

@@ -60,6 +60,7 @@ func (e *engine) applyLocalStep(step reconcile.Step) (err error) {
 		err = e.setDate(from, &item)
 	case reconcile.Delete:
 		if item.Folder {
+			e.releaseBeforeRemoval(item)
 			err = removeFolder(from, item.On[local].Name)
 		} else {
 			err = e.retire(from, item)
@@ -71,6 +72,7 @@ func (e *engine) applyLocalStep(step reconcile.Step) (err error) {
 		return err
 	}
 
+	e.noteChange(step)
 	e.Put(item)
 	reconcile.Record(e, step)
 	e.markShared(item.ID)
@@ -206,7 +208,7 @@ func removeFolder(parent *localfs.Dir, name string) error {
 	for _, entry := range entries {
 		info, err := parent.Lookup(name + "/" + entry.Name())
 		if isLeftover := err == nil && isLeftoverLock(entry.Name(), info); !isLeftover && !ignore.IsJunk(entry.Name()) {
-			return errors.New(reconcile.LeftoverReason(entry.Name()))
+			return causedError{errors.New(reconcile.LeftoverReason(entry.Name())), HasLeftover}
 		}
 	}
 	for _, entry := range entries {
@@ -327,6 +329,7 @@ func (t *transfer) inheritMetadata(dir *localfs.Dir, localItem syncItem) {
 // recordInstalled updates the trees after a download was moved into place.
 func (e *engine) recordInstalled(dir *localfs.Dir, target place, t *transfer) {
 	item := t.item
+	e.noteChange(t.step)
 	e.feed.unconfirmed.forget(item) // the download must not pass for the user's undo of an earlier request
 	item.On[remote].Hash = t.hash
 	item.SentHash = reconcile.Hash{}

@@ -67,6 +67,7 @@ type engine struct {
 	toEvict         []string             // on a mount, the files whose local content should be dropped
 	kept            offlineFiles
 	onDemand        onDemand
+	summarising     summarising
 	requests        []queuedRequest // control requests to serve in this round
 
 	wakeup         chan struct{}
@@ -142,7 +143,8 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 	e.feed.onChange = e.onRemoteChange
 	e.onMove = e.copyRules
 	e.onRemoteMove = e.moveRules
-	e.scanner.notifyf = e.reportf
+	e.scanner.report = e.report
+	e.summarising.stuck = map[itemID]Stuck{}
 	e.unfinishedUploads = loadUnfinishedUploads(f.Dir)
 	e.quota = &quotaGate{
 		limits: &driveLimits{client: client, root: f.marker.Folder, onChange: e.wakeUp, fetching: make(chan struct{}, 1)},
@@ -195,6 +197,7 @@ func (e *engine) runRounds(ctx context.Context) error {
 		if err := e.round(ctx); err != nil {
 			return err
 		}
+		e.summarise()
 		if !e.hasReadyWork() {
 			e.wait(ctx)
 		}
@@ -234,6 +237,7 @@ func (e *engine) prepare() error {
 		e.Rules = rulesText
 	}
 	e.excludeSyncedTrash()
+	e.substituteWaitingNames()
 	e.publishAccess()
 
 	// Finish the removals from the remote tree that a crash interrupted. limbo is their temporary parent.
@@ -255,6 +259,7 @@ func (e *engine) upgrade() {
 		e.upgradeFormat1()
 	}
 	if e.Format != stateFormat {
+		e.applyRules(reconcile.Root) // earlier formats synced "Desktop.ini" and "thumbs.db", which must not look deleted
 		e.Format = stateFormat
 		e.unsaved++
 	}
@@ -302,7 +307,7 @@ func (e *engine) round(ctx context.Context) error {
 	e.serveRequests()
 
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
-		e.reportOnce(reconcile.Root, "%s", deletionPrompt(e.displayDir(), e.Count[missingFiles]))
+		e.notifyOnce(reconcile.Root, deletionPrompt(e.displayDir(), e.Count[missingFiles]))
 	}
 	e.serveFolderRequests(ctx)
 	if e.canPlan() {
@@ -508,7 +513,10 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 	pause := backoff.Policy{First: minRetryDelay, Max: e.scaled(10 * time.Second)}.Next(e.offline.length)
 	e.pass.lastID = 0
 	e.pass.isNeeded = true
-	e.offline = delay{until: time.Now().Add(pause), length: pause, reason: err.Error()}
+	e.offline = delay{until: time.Now().Add(pause), length: pause, reason: err.Error(), cause: Offline}
+	if CauseOf(err) == NotInDrive {
+		e.offline.cause = NotInDrive
+	}
 	if pause > time.Second {
 		e.reportPaused(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/format/shelltext"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -49,7 +50,8 @@ func (e *engine) copyRules(from, to string) {
 	if e.Virtual != nil {
 		e.Virtual.rules.Store(&rules)
 	}
-	e.reportf("The exclusions for %s also apply to its new path, %s. Edit %s to change them.", from, to, ignore.FileName)
+	notice := newNotice(i18n.Key("desktop.notice.exclusion_moved"), "name", from, "path", to)
+	e.report(notice.withHint("Edit " + ignore.FileName + " to change them."))
 }
 
 func isWithin(relPath, folder string) bool {
@@ -94,7 +96,7 @@ func (e *engine) dropVacatedRules(ctx context.Context) error {
 
 func (s *scanner) applyRulesAfterMove(folder itemID) {
 	if excluded := s.applyRules(folder); excluded != "" {
-		s.notifyf(`%s is no longer synced, because its new path is excluded. To sync it, use "valise include".`, excluded)
+		s.report(newNotice(i18n.Key("desktop.notice.now_excluded"), "name", excluded).withHint(`To sync it, use "valise include".`))
 	}
 }
 
@@ -167,8 +169,9 @@ func (e *engine) excludeSyncedTrash() {
 		for _, id := range trash {
 			if item := e.Get(id); e.rules.Match(".", item.On[side].Name, item.Folder) {
 				e.forgetIgnored(item)
-				e.reportf(`Files that were deleted in a file manager are still in your drive, and their links work. `+
-					`To delete them, run "valise rm drive:%s".`, shelltext.Argument(path.Join(e.marker.Path, item.On[side].Name)))
+				command := "valise rm drive:" + shelltext.Argument(path.Join(e.marker.Path, item.On[side].Name))
+				notice := newNotice(i18n.Key("desktop.notice.synced_trash"), "name", item.On[side].Name)
+				e.report(notice.withHint(`To delete them, run "` + command + `".`))
 			}
 		}
 	}

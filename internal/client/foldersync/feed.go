@@ -144,11 +144,13 @@ func (f *feed) checkRoot(ctx context.Context, resp *apitypes.DriveChanges) error
 	rootID := f.Get(reconcile.Root).Drive.ID
 	f.await(ctx, func() { entry, err = f.client.Stat(ctx, rootID, "") })
 	if resp.Anew == "restored" && driveapi.Status(err) == http.StatusNotFound {
-		return errors.New(`the server was restored to a state without this folder; all local files are kept, ` +
+		err := errors.New(`the server was restored to a state without this folder; all local files are kept, ` +
 			`and "valise unsync" followed by "valise sync" uploads them again`)
+		return causedError{err, NotInDrive}
 	}
 	if entry.Deleted != nil || driveapi.Status(err) == http.StatusNotFound {
-		return errors.New("the folder in the drive was deleted, or is no longer shared with you; all local files are kept")
+		err := errors.New("the folder in the drive was deleted, or is no longer shared with you; all local files are kept")
+		return causedError{err, NotInDrive}
 	}
 	wasUnshared := slices.ContainsFunc(resp.Changes, func(c apitypes.DriveChange) bool {
 		return c.What == "gone" && c.ID == driveapi.DriveIn(entry)
@@ -209,10 +211,12 @@ func (f *feed) applyEntry(entry apitypes.DriveEntry, isChange bool) {
 		return
 	}
 
+	realName := entry.Name
+	entryPlace := f.placeOfEntry(item, parent.ID, realName)
+	entry.Name = entryPlace.Name
 	f.followRemoteEntry(entry, item, parent)
 	ignored := parent.Has(remote) &&
-		(filename.Check(entry.Name) != nil || f.rules.Match(f.displayPath(parent.ID), entry.Name, entry.Folder))
-	entryPlace := place{Parent: parent.ID, Name: entry.Name}
+		(filename.Check(realName) != nil || f.rules.Match(f.displayPath(parent.ID), entry.Name, entry.Folder))
 	if ignored && !ignore.IsJunk(entry.Name) {
 		f.addIgnoredRemote(entry.ID, entryPlace)
 	} else {
@@ -238,7 +242,7 @@ func (f *feed) applyEntry(entry apitypes.DriveEntry, isChange bool) {
 		delete(f.nextPage, item.ID)
 	}
 	noteMove(&item, entryPlace)
-	item.On[remote].Place = entryPlace
+	f.setRemotePlace(&item, entryPlace, realName)
 	if item.Drive.Stale { // the server may have been rolled back since the item was last seen
 		f.rebase(&item, entry)
 	} else {
@@ -282,6 +286,7 @@ func (f *feed) updateMetadata(item *syncItem, entry apitypes.DriveEntry) {
 	drive.CID = entry.CID
 	drive.Version = entry.Version
 	drive.Executable = entry.Executable
+	drive.FromOutside = entry.FromOutside
 	drive.Modified = modifiedOf(entry)
 	drive.Shared = entry.Shared
 	drive.Immovable = entry.ID == apitypes.DriveAttachments

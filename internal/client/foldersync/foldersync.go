@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // Config configures the sync of one folder.
@@ -33,6 +34,8 @@ type Config struct {
 	Started func(Marker)                     // called once this process has locked the folder
 	Speedup int                              // for tests: divides all delays
 	Virtual *Virtual                         // if set, files are downloaded as placeholders
+
+	Observer Observer // optional
 }
 
 // A folder is a synced folder that this process has opened and locked. It outlives restarts of the engine, the
@@ -114,6 +117,7 @@ func (f *folder) openDirs() (err error) {
 	if err != nil {
 		return err
 	}
+	localfs.Hide(f.metaDir.Name())
 	f.incoming, err = f.openOrCreateDir(metaDirName + "/incoming")
 	if err != nil {
 		return err
@@ -151,11 +155,12 @@ func (f *folder) superviseEngine(ctx context.Context) error {
 		case errors.Is(err, errDamaged):
 			return f.withDamageHint(err)
 		case errors.Is(err, errRolledBack):
-			f.reportf("Note: %v.", err)
+			f.report(Notice{Key: i18n.Key("desktop.notice.rolled_back")})
 		case errors.Is(err, errRulesChanged):
 			lifecycle.Sleep(ctx, f.scaled(renameDelay)) // an editor may be in the middle of saving
 		case ctx.Err() == nil:
 			f.reportPaused(err)
+			f.summariseStop(CauseOf(err), err.Error())
 			f.control.rejectFor(ctx, f.scaled(5*time.Second), err)
 		}
 	}
@@ -172,11 +177,14 @@ func (f *folder) openDatabase() (*bbolt.DB, error) {
 	db, err := bbolt.Open(filepath.Join(f.metaDir.Name(), stateName), 0o600,
 		&bbolt.Options{Timeout: time.Second, FreelistType: bbolt.FreelistMapType})
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, errhint.Add(fmt.Errorf("another valise process is already syncing %s", f.Dir),
-			`run "valise status" to see its progress`)
+		err = causedError{fmt.Errorf("another valise process is already syncing %s", f.Dir), SyncedElsewhere}
+		return nil, errhint.Add(err, `run "valise status" to see its progress`)
+	}
+	if localfs.IsDiskFull(err) {
+		return nil, err
 	}
 	if err != nil {
-		return nil, f.withDamageHint(err)
+		return nil, f.withDamageHint(causedError{err, StateDamaged})
 	}
 	_ = f.metaDir.Chmod(stateName, 0o600)
 	f.traits = f.metaDir.Probe(stateName)

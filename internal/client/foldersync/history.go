@@ -65,10 +65,10 @@ func (m matcher) readHistory(since int64, filter historyFilter) (history, error)
 		}
 		// For a move, Was is the previous location.
 		if change.Was.Parent != "" {
-			previous := locationOf(change.Was.Parent, change.Was.Name)
+			previous := locationOf(change.Was.Parent, m.traits.Substitute(change.Was.Name))
 			add(previous, occurrence{DriveEntry: change.DriveEntry, predatesHistory: true})
 		}
-		add(locationOf(change.Parent, change.Name), occurrence{DriveEntry: change.DriveEntry})
+		add(locationOf(change.Parent, m.traits.Substitute(change.Name)), occurrence{DriveEntry: change.DriveEntry})
 	}
 	return h, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // This file recognises the synced files and folders that were moved to an ignored path. Such a file is deleted in the
@@ -58,8 +59,7 @@ func (s *scanner) markExcluded(item syncItem, to place, newPath string) {
 		return
 	}
 	if item.Folder && item.Disk.Departure.Kind != reconcile.Excluded {
-		s.notifyf(`%s was moved to the excluded path %s. It stays in the drive, but changes at that path are not synced.`,
-			item.Synced.Name, newPath)
+		s.report(newNotice(i18n.Key("desktop.notice.moved_to_excluded"), "name", item.Synced.Name, "path", newPath))
 	}
 	if item.Has(local) {
 		s.moveToLimbo(item)

@@ -187,7 +187,7 @@ func (m matcher) trashFor(folder itemID, trashes map[string]trashView) (trashVie
 		trash, err = m.trashOf(folder)
 		trashes[driveapi.DriveIn(entry)] = trash
 	}
-	trash.path = foldPath(entry.Path)
+	trash.path = m.foldPath(entry.Path)
 	if entry.Deleted != nil {
 		trash.deletedFolderIDs = []string{driveID}
 	}

@@ -105,7 +105,7 @@ func (e *engine) moveWholeFolder(ctx context.Context, folder syncItem, to place)
 
 	ctx, cancel := context.WithTimeout(ctx, folderMoveTimeout)
 	defer cancel()
-	request := apitypes.CopyRequest{In: e.Get(to.Parent).Drive.ID, Name: to.Name, Move: true}
+	request := apitypes.CopyRequest{In: e.Get(to.Parent).Drive.ID, Name: e.nameInDrive(folder, to.Name), Move: true}
 	change := previewAccess(ctx, e.feed.client, apitypes.AccessAction{ID: folder.Drive.ID, Copy: &request}, movePreviewTimeout)
 	result, err := e.feed.client.Copy(ctx, folder.Drive.ID, request)
 	e.feed.aheadOfCursor = true
@@ -190,7 +190,7 @@ func (e *engine) findCopies(ctx context.Context, folder itemID, copyID string, c
 		if err != nil {
 			return err
 		}
-		for _, id := range e.Children(remote, folder, entry.Name) {
+		for _, id := range e.Children(remote, folder, e.traits.Substitute(entry.Name)) {
 			if e.Get(id).Folder != entry.Folder {
 				continue
 			}

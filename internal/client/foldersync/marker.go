@@ -1,6 +1,7 @@
 package foldersync
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -47,7 +48,7 @@ func readMarker(dir string) (m Marker, err error) {
 		err = json.Unmarshal(data, &m)
 	}
 	if err != nil || m.Folder == "" {
-		return m, fmt.Errorf("%s is not a synced folder, or its disk is not mounted", dir)
+		return m, causedError{fmt.Errorf("%s is not a synced folder, or its disk is not mounted", dir), FolderMissing}
 	}
 	return m, nil
 }
@@ -56,6 +57,13 @@ func readMarker(dir string) (m Marker, err error) {
 func IsSynced(dir string) bool {
 	m, err := readMarker(dir)
 	return err == nil && !m.Virtual
+}
+
+// DriveFolderOf returns the ID of the drive folder with which dir is synced. For any other directory, it returns that of
+// the whole drive.
+func DriveFolderOf(dir string) string {
+	m, _ := readMarker(dir)
+	return cmp.Or(m.Folder, apitypes.DriveTop)
 }
 
 // RealPath makes path absolute, and resolves the symbolic links in the part of it that exists.
@@ -131,13 +139,10 @@ func initFolder(ctx context.Context, client *driveapi.Client, dir, drivePath str
 	dir = RealPath(dir)
 	existing, markerErr := readMarker(dir)
 	alreadySynced := markerErr == nil
-	if enclosing := FindRoot(dir); enclosing != "" && enclosing != dir {
-		return "", fmt.Errorf("%s is inside the synced folder %s", dir, enclosing)
-	}
 	if alreadySynced && (drivePath == "" || driveapi.Path(drivePath) == existing.Path) { // works offline
 		return dir, nil
 	}
-	if err := checkNoCredentials(dir); err != nil {
+	if err := CheckFolder(dir); err != nil {
 		return "", err
 	}
 
@@ -195,6 +200,14 @@ func looksLocal(path string) bool {
 	parent := filepath.Dir(path)
 	_, err := os.Stat(parent)
 	return err == nil && filepath.IsAbs(path) && parent != filepath.Dir(parent)
+}
+
+// CheckFolder returns an error if dir cannot become a synced folder because of its location.
+func CheckFolder(dir string) error {
+	if enclosing := FindRoot(dir); enclosing != "" && enclosing != dir {
+		return fmt.Errorf("%s is inside the synced folder %s", dir, enclosing)
+	}
+	return checkNoCredentials(dir)
 }
 
 // checkNoCredentials rejects a folder that contains the user's configuration directory, as the home directory does.

@@ -62,10 +62,10 @@ type trashView struct {
 	deletedFolderIDs []string                         // ids of deleted folders that had this path
 }
 
-func foldPath(name string) string {
+func (m matcher) foldPath(name string) string {
 	names := strings.Split(path.Clean("/"+name), "/")
 	for i := range names {
-		names[i] = filename.Fold(names[i])
+		names[i] = filename.Fold(m.traits.Substitute(names[i]))
 	}
 	return strings.Join(names, "/")
 }
@@ -89,12 +89,12 @@ func (m matcher) trashOf(folder itemID) (trashView, error) {
 		return trashView{}, err
 	}
 
-	v := trashView{byFolder: map[string][]apitypes.DriveEntry{}, path: foldPath(folderEntry.Path)}
+	v := trashView{byFolder: map[string][]apitypes.DriveEntry{}, path: m.foldPath(folderEntry.Path)}
 	for entry, err := range m.feed.client.Trash(m.ctx, driveID) {
 		if err != nil {
 			return v, err
 		}
-		parentPath := path.Dir(foldPath(entry.Path))
+		parentPath := path.Dir(m.foldPath(entry.Path))
 		v.byFolder[parentPath] = append(v.byFolder[parentPath], entry)
 	}
 	return v, nil
@@ -114,7 +114,7 @@ func (m matcher) deletedFrom(v trashView) (map[string][]apitypes.DriveEntry, err
 
 	byName := map[string][]apitypes.DriveEntry{}
 	for _, entry := range entries {
-		name := filename.Fold(entry.Name)
+		name := filename.Fold(m.traits.Substitute(entry.Name))
 		byName[name] = append(byName[name], entry)
 	}
 	return byName, nil

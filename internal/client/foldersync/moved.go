@@ -172,7 +172,7 @@ func (m *moveMatcher) listGoneFolders(driveFolderIDs []string) (history, error) 
 			if err != nil {
 				return nil, err
 			}
-			where := locationOf(driveID, e.Name)
+			where := locationOf(driveID, m.traits.Substitute(e.Name))
 			entries[where] = append(entries[where], occurrence{DriveEntry: e})
 		}
 	}

@@ -1,11 +1,36 @@
 package foldersync
 
 import (
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
+
+	"github.com/valise-mail/valise/internal/i18n"
 )
+
+// A Notice tells the user about something that has happened once. Lasting problems are in the Summary instead.
+type Notice struct {
+	Key  i18n.Key
+	Args []any  // as for i18n.Lang.T
+	hint string // the command that reacts to it, which an app does not show
+}
+
+// In returns the text of the notice.
+func (n Notice) In(lang i18n.Lang) string { return lang.T(n.Key, n.Args...) }
+
+func newNotice(key i18n.Key, args ...any) Notice { return Notice{Key: key, Args: args} }
+
+func (n Notice) withHint(hint string) Notice {
+	n.hint = " " + hint
+	return n
+}
+
+func (f *folder) report(n Notice) {
+	f.Notify(n.In(i18n.English) + n.hint)
+	if f.Observer != nil {
+		f.Observer.Noticed(n)
+	}
+}
 
 // The user is told each cause that stops the folder or one of its files from syncing, but not each occurrence.
 
@@ -13,22 +38,23 @@ const maxNoticesPerCause = 3
 
 var detailsOfReason = regexp.MustCompile(`\d+|".*"|\(.*\)|: .*`)
 
-// causeOf removes the details that vary between attempts and files, such as ports and names.
-func causeOf(reason string) string { return detailsOfReason.ReplaceAllString(reason, "") }
+// withoutDetails removes the details that vary between attempts and files, such as ports and names.
+func withoutDetails(reason string) string { return detailsOfReason.ReplaceAllString(reason, "") }
 
 // reportPaused notifies the user when syncing pauses because of err, and when it resumes (err is nil).
 func (f *folder) reportPaused(err error) {
 	if err == nil && f.pausedBy != nil {
 		f.pausedBy = nil
 		f.Notify("Syncing has resumed.")
-	} else if err != nil && !slices.Contains(f.pausedBy, causeOf(err.Error())) {
-		f.pausedBy = append(f.pausedBy, causeOf(err.Error()))
+	} else if err != nil && !slices.Contains(f.pausedBy, withoutDetails(err.Error())) {
+		f.pausedBy = append(f.pausedBy, withoutDetails(err.Error()))
 		f.reportf("Syncing is paused: %s.", errorWithHint(err))
 	}
 }
 
-func (e *engine) reportStuck(id itemID, reason string) {
-	cause := causeOf(reason)
+func (e *engine) reportStuck(id itemID, kind Cause, reason string) {
+	e.noteStuck(id, kind, reason)
+	cause := withoutDetails(reason)
 	if told := e.reportedCauses[cause]; len(told) < maxNoticesPerCause && !slices.Contains(told, id) {
 		e.reportedCauses[cause] = append(told, id)
 		e.reportf("Cannot sync %s yet: %s.", e.displayPath(id), reason)
@@ -45,10 +71,21 @@ func (e *engine) forgetSolved() {
 	})
 }
 
-// reportOnce notifies the user, unless the message repeats the last one about that item.
-func (e *engine) reportOnce(id itemID, format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); e.reported[id] != text {
-		e.reported[id] = text
+// isNews reports whether a message differs from the last one about an item.
+func (e *engine) isNews(id itemID, text string) bool {
+	isNews := e.reported[id] != text
+	e.reported[id] = text
+	return isNews
+}
+
+func (e *engine) notifyOnce(id itemID, text string) {
+	if e.isNews(id, text) {
 		e.Notify(text)
+	}
+}
+
+func (e *engine) reportOnce(id itemID, n Notice) {
+	if e.isNews(id, string(n.Key)) {
+		e.report(n)
 	}
 }

@@ -126,8 +126,8 @@ func (e *engine) runOpenMarks(ctx context.Context, client *driveapi.Client) {
 func (e *engine) warnIfOpenElsewhere(ctx context.Context, client *driveapi.Client, id, path string) error {
 	activity, err := client.Activity(ctx, id)
 	if len(activity.Open) > 0 {
-		e.reportf("%s is also in use by %s. If you both save changes, one version becomes a conflict copy.",
-			path, i18n.Printable(strings.Join(activity.Open, ", ")))
+		users := i18n.Printable(strings.Join(activity.Open, ", "))
+		e.report(newNotice(i18n.Key("desktop.notice.open_elsewhere"), "name", path, "users", users))
 	}
 	return err
 }

@@ -11,13 +11,13 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/zeebo/blake3"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
@@ -120,7 +120,7 @@ func (e *engine) startPrefetch(ctx context.Context, upload apitypes.RunningUploa
 	e.workers.Go(func() {
 		defer close(p.done)
 		// After any error, the download fetches whatever is missing.
-		if err := p.follow(ctx, e.folder, client, upload); errors.Is(err, syscall.ENOSPC) {
+		if err := p.follow(ctx, e.folder, client, upload); localfs.IsDiskFull(err) {
 			_ = e.incoming.Remove(p.name) // other files need the space
 		}
 	})
@@ -136,6 +136,7 @@ func (e *engine) prefetchTarget(upload apitypes.RunningUpload) (target place, wa
 	if !item.Folder {
 		return item.On[remote].Place, item.Settled()
 	}
+	upload.Name = e.traits.Substitute(upload.Name)
 	target = place{Parent: item.ID, Name: upload.Name}
 	if existing := e.Children(local, item.ID, upload.Name); len(existing) > 0 {
 		replaced := e.Get(existing[0])

@@ -218,6 +218,7 @@ func (e *engine) finishTransfer(t *transfer) {
 		e.Put(item)
 		e.agreeOnContent(item.ID)
 	case t.step.Side == remote:
+		e.noteChange(t.step)
 		e.recordUpload(item, t)
 		e.queueUploadCheck(t)
 	case item != t.item:

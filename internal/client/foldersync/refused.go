@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // This file undoes the moves and deletions that the user may not make. If they stayed pending, they would take effect for
@@ -12,7 +13,7 @@ import (
 // undoRefused plans to return an item to its place in the drive.
 func (e *engine) undoRefused(id itemID) {
 	item := e.Get(id)
-	e.reportf("Restoring %s: you cannot change a read-only folder.", e.path(remote, id))
+	e.report(newNotice(i18n.Key("desktop.notice.read_only_undone"), "name", e.path(remote, id)))
 	share := reconcile.ShareOf(e, remote, item.On[remote].Parent)
 	target := reconcile.ShareOf(e, local, item.On[local].Parent)
 	if item.Has(local) && (share == reconcile.Root || share == target || target != reconcile.Root && e.isOnlyMoved(item, share)) {

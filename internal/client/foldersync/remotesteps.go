@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -94,7 +95,7 @@ func (e *engine) handleFailedStep(step reconcile.Step, err error) {
 		if hasNewFiles := e.undoRefusedFolder(step.Item); hasNewFiles {
 			e.retryLater(step.Item, err)
 		} else {
-			e.reportf("Removing the new folder %s: you have read-only access there.", e.displayPath(step.Item))
+			e.report(newNotice(i18n.Key("desktop.notice.read_only_folder"), "name", e.displayPath(step.Item)))
 		}
 	default:
 		e.retryLater(step.Item, err)
@@ -117,7 +118,7 @@ func (e *engine) driveStep(step reconcile.Step) apitypes.DriveStep {
 		}
 		return apitypes.DriveStep{Delete: item.Drive.ID, If: item.Drive.CID, Successor: e.Get(step.Partner).Drive.ID}
 	default:
-		return apitypes.DriveStep{Move: item.Drive.ID, In: parentID, Name: step.To.Name, If: item.Drive.CID}
+		return apitypes.DriveStep{Move: item.Drive.ID, In: parentID, Name: e.nameInDrive(item, step.To.Name), If: item.Drive.CID}
 	}
 }
 
@@ -130,6 +131,7 @@ func (e *engine) recordRemoteStep(step reconcile.Step, entry apitypes.DriveEntry
 		return
 	}
 
+	e.noteChange(step)
 	e.feed.expectWrite(entry, step.Kind == reconcile.Delete)
 	if step.Kind != reconcile.Delete {
 		e.change(step.Item, func(item *syncItem) { noteMove(item, step.To) })

@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/i18n"
 )
 
 // Local files are never deleted or overwritten directly, because the user may save one between the last check and the
@@ -62,7 +63,12 @@ func (e *engine) replace(dir *localfs.Dir, item syncItem, t *transfer) (string, 
 	if err := e.retire(dir, item); err != nil {
 		return "", err
 	}
-	return retiredName(item, localfs.Stamp{}), e.retired.Move(retiredAs, dir, name)
+	oldFile := retiredName(item, localfs.Stamp{})
+	if err := e.retired.Move(retiredAs, dir, name); err != nil {
+		return oldFile, err
+	}
+	dir.InheritFlags(name, e.retired, oldFile)
+	return oldFile, nil
 }
 
 // sweepRetired deletes or restores the retired files that are due.
@@ -120,8 +126,7 @@ func (e *engine) restoreAsConflict(retiredAs string, original place) error {
 }
 
 func (e *engine) reportConflict(name string, copy place) {
-	e.reportf("%s was changed here and elsewhere. Yours is kept as %q.",
-		path.Join(e.displayPath(copy.Parent), name), copy.Name)
+	e.report(newNotice(i18n.Key("desktop.notice.conflict"), "name", path.Join(e.displayPath(copy.Parent), name), "copy", copy.Name))
 }
 
 // isDisposable reports whether a retired file still has one of the stamps recorded in its name.

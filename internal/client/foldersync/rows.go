@@ -140,19 +140,23 @@ func (c *codec) item(item *syncItem) {
 	varints(c, &item.Dates[local], &item.Dates[remote], &drive.Changed)
 	varints(c, &drive.OldPlaceDigest)
 	c.flags(&item.Unverified, &disk.RoutineDeletion, &drive.Stale, &drive.OlderThanSynced, &drive.Purged, &drive.Guessed,
-		&drive.Renumbered, &drive.Duplicate, &disk.Ambiguous, &disk.IsSuccessor)
+		&drive.Renumbered, &drive.Duplicate, &disk.Ambiguous, &disk.IsSuccessor, &drive.FromOutside)
 
 	// The remaining fields are stored only if they are set. Format 2 ends after the first.
 	departure := &disk.Departure
-	hasDeparture := *departure != reconcile.Departure{}
-	if c.decoding && len(c.data) > 0 || disk.MovedOnto != 0 || hasDeparture {
+	hasRealName := drive.RealName != ""
+	needsDeparture := *departure != reconcile.Departure{} || hasRealName
+	if c.decoding && len(c.data) > 0 || disk.MovedOnto != 0 || needsDeparture {
 		varints(c, &disk.MovedOnto)
 	}
-	if c.decoding && len(c.data) > 0 || hasDeparture {
+	if c.decoding && len(c.data) > 0 || needsDeparture {
 		varints(c, &departure.Kind)
 		varints(c, &departure.Place.Parent)
 		c.strings(&departure.Place.Name)
 		varints(c, &departure.At)
+	}
+	if c.decoding && len(c.data) > 0 || hasRealName {
+		c.strings(&drive.RealName)
 	}
 }
 

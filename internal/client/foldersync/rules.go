@@ -81,6 +81,15 @@ func SetExcluded(ctx context.Context, path string, excluded bool) error {
 	return writeIgnoreFile(dir, name, text)
 }
 
+// IgnoreRules returns the rules of a synced folder.
+func IgnoreRules(dir string) (ignore.Rules, error) {
+	text, _, err := readIgnoreFile(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return ignore.Parse(text)
+}
+
 // writeIgnoreFile is atomic. The engine must never read an incomplete file, because it would upload ignored files.
 func writeIgnoreFile(dir, name string, text []byte) error {
 	temporary := filepath.Join(dir, metaDirName, fmt.Sprint("ignore.new.", os.Getpid())) // the engine and a command may both write

@@ -123,7 +123,7 @@ func (e *engine) awaitReturn(item syncItem) bool {
 	if lock := e.lockAt(home); lock != "" {
 		reason := fmt.Sprintf("it was removed, but is still open in a program on this computer (%s); %s", lock, lockAdvice)
 		if !time.Now().Before(until) {
-			e.reportStuck(item.ID, reason)
+			e.reportStuck(item.ID, InUse, reason)
 			until = time.Now().Add(e.scaled(maxSaveTime))
 		}
 		e.delayForSave(item.ID, home.Parent, until, reason)

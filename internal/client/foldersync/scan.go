@@ -43,7 +43,7 @@ type scanner struct {
 	onLock   func(localfs.Event) // called when an office program's lock file may have changed
 	onEvent  func(localfs.Event) // called for each of the watcher's events
 	lockAt   func(place) string  // returns the live lock file of a missing document, or ""
-	notifyf  func(format string, args ...any)
+	report   func(Notice)
 
 	foldersWithIgnored map[localfs.Identity]bool // folders that had an ignored entry when they were last read
 	findings                                     // of the current scan

@@ -88,15 +88,20 @@ func (f *folder) runWithSettings(ctx context.Context, runEngine func(context.Con
 		<-stopped
 	}))
 
+	wasPaused := f.settings.Paused
 	f.settings, err = readSettings(f.Dir)
 	if err != nil {
 		return err
 	}
 	if f.settings.Paused {
 		f.reportf("Note: %s.", pausedProblem)
+		f.summariseStop(Paused, "")
 		f.control.downReason.Store(new(pausedProblem))
 		defer f.control.downReason.Store(nil)
 		return f.watchWhilePaused(ctx)
+	}
+	if wasPaused {
+		f.summariseStop(0, "")
 	}
 	if err := runEngine(ctx); ctx.Err() == nil || errors.Is(err, errDamaged) {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -131,9 +132,10 @@ func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 	}
 	item := e.Get(step.Item)
 	if step.Reason != "" && item.Drive.Shared {
-		e.reportOnce(item.ID, "%s: %s.", e.displayPath(item.ID), step.Reason)
+		e.noteStuck(item.ID, causeOfBlock(step.Reason), step.Reason)
+		e.notifyOnce(item.ID, e.displayPath(item.ID)+": "+step.Reason+".")
 	} else if step.Reason != "" {
-		e.reportStuck(item.ID, step.Reason)
+		e.reportStuck(item.ID, causeOfBlock(step.Reason), step.Reason)
 	}
 	if step.Kind == reconcile.Wait && e.isMovedOntoRefused(item) {
 		e.undoRefused(item.ID)
@@ -200,8 +202,7 @@ func (e *engine) applyAndReport(step reconcile.Step, item syncItem) error {
 		e.reportConflict(item.On[local].Name, step.To)
 	}
 	if after := e.Get(item.ID); step.Kind == reconcile.Delete && item.Drive.Shared && !after.Has(local) {
-		e.reportf("The shared folder %s was removed from this computer. It was deleted or moved, or you are no longer a member.",
-			item.On[local].Name)
+		e.report(newNotice(i18n.Key("desktop.notice.shared_removed"), "name", item.On[local].Name))
 	}
 	return err
 }
@@ -211,14 +212,12 @@ func (e *engine) applyStateStep(step reconcile.Step, item syncItem) {
 	undeletable := item.Drive.Shared || item.Drive.Immovable
 	switch {
 	case step.Kind == reconcile.KeepAll && item.Disk.Departure.Kind == reconcile.Excluded:
-		e.reportOnce(reconcile.Root, "What you have moved to an excluded path is now a separate copy. "+
-			"The original stays in the drive, and is downloaded again.")
+		e.reportOnce(reconcile.Root, newNotice(i18n.Key("desktop.notice.excluded_copy")))
 	case step.Kind == reconcile.KeepAll && step.Side == remote && undeletable:
-		e.reportf("Restoring %s: it cannot be deleted from a synced folder. To stop syncing it, add it to %s.",
-			e.displayPath(item.ID), ignore.FileName)
+		notice := newNotice(i18n.Key("desktop.notice.undeletable"), "name", e.displayPath(item.ID))
+		e.report(notice.withHint("To stop syncing it, add it to " + ignore.FileName + "."))
 	case step.Kind == reconcile.Keep && step.Side == local && !item.Folder:
-		e.reportf("%s was deleted in the drive, but you have changed it, so your version is kept.",
-			e.displayPath(item.ID))
+		e.report(newNotice(i18n.Key("desktop.notice.kept_edited"), "name", e.displayPath(item.ID)))
 	case step.Kind == reconcile.Split && item.Folder:
 		e.reportLeftShared(item)
 	}
@@ -242,9 +241,9 @@ func (e *engine) reportLeftShared(item syncItem) {
 	}
 	for ancestor := parent; ancestor.ID != 0; ancestor = e.Get(ancestor.On[remote].Parent) {
 		if ancestor.Drive.Shared {
-			e.reportf(`%s was moved out of the shared folder %s, so its members lose access to it. `+
-				`To restore it there, run "valise rewind" on that folder.`, e.path(remote, item.ID),
-				e.displayPath(ancestor.ID))
+			notice := newNotice(i18n.Key("desktop.notice.left_shared"),
+				"name", e.path(remote, item.ID), "folder", e.displayPath(ancestor.ID))
+			e.report(notice.withHint(`To restore it there, run "valise rewind" on that folder.`))
 			return
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/zeebo/blake3"
@@ -70,6 +69,9 @@ func (t *transfer) run(ctx context.Context) error {
 	var localFiles []*os.File
 	if t.item.Has(local) {
 		f, err := t.openCompleteFile()
+		if err == nil {
+			f, err = localfs.Yield(f)
+		}
 		if err != nil {
 			return err
 		}
@@ -180,7 +182,7 @@ func (t *transfer) hashLocalFile(ctx context.Context, f *os.File) (err error) {
 		err = t.copyAndHash(io.Discard, func(w io.Writer) error {
 			buffer := bufpool.Get(32 << 10)
 			defer bufpool.Put(buffer)
-			_, err := io.CopyBuffer(w, io.NewSectionReader(f, 0, t.item.Disk.Size), buffer)
+			_, err := io.CopyBuffer(w, io.NewSectionReader(localfs.Content(f), 0, t.item.Disk.Size), buffer)
 			return err
 		})
 	}
@@ -353,6 +355,9 @@ func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified 
 		}
 		_ = f.Chmod(mode) // not all file systems support modes
 		truncateErr := out.finish()
+		if t.item.Drive.FromOutside {
+			localfs.MarkFromInternet(f)
+		}
 		timeErr := t.incoming.Chtimes(name, time.Time{}, time.Unix(0, modified))
 		syncErr := t.syncs.Sync(f, out.written)
 		err = cmp.Or(truncateErr, timeErr, syncErr)
@@ -375,7 +380,7 @@ func (t *transfer) writePartial(replaced []*os.File, mode fs.FileMode, modified 
 // got at least as far.
 func (t *transfer) keepOrRemovePartial(name string, size int64, cause error) {
 	earlier, _ := t.incoming.Lookup(t.partialName())
-	if errors.Is(cause, syscall.ENOSPC) || size <= earlier.Size {
+	if localfs.IsDiskFull(cause) || size <= earlier.Size {
 		_ = t.incoming.Remove(name)
 	} else {
 		_ = t.incoming.Rename(name, t.partialName())

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"os"
 	"path"
+	"runtime"
+	"strings"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -64,6 +66,16 @@ func (t *trees) dirtyDir(id itemID) *localfs.Dir {
 		return nil
 	}
 	return dir
+}
+
+// releaseBeforeRemoval closes a folder that is open until its fsync. Windows may keep a removed folder visible until its
+// last handle is closed, and a scan would take it for a new one.
+func (t *trees) releaseBeforeRemoval(folder syncItem) {
+	if dir := t.dirtyDirs[folder.Disk.Identity]; dir != nil && runtime.GOOS == "windows" {
+		t.setError(dir.Sync())
+		dir.Close()
+		delete(t.dirtyDirs, folder.Disk.Identity)
+	}
 }
 
 // fsyncDirtyDirs fsyncs and closes the modified directories.
@@ -223,6 +235,13 @@ func (t *trees) forgetIgnored(ignored syncItem) {
 
 // errorReason returns the text of err without its operation and path, for display next to a path.
 func errorReason(err error) string {
+	if localfs.IsLocked(err) {
+		return "another program has locked it; close that program, or wait for a virus scan to end"
+	}
+	return strings.TrimSuffix(withoutPath(err), ".") // Windows ends its errors with a full stop
+}
+
+func withoutPath(err error) string {
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		return pathErr.Err.Error()
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/client/placeholder"
+	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
@@ -125,7 +126,7 @@ func (t *transfer) equalsVersion(ctx context.Context, f *os.File, v apitypes.Fil
 		return false, nil
 	}
 	version := apitypes.DriveEntry{ID: t.item.Drive.ID, Version: v.Version, CID: v.CID, Size: v.Size}
-	err := t.client.Get(ctx, version, &comparer{want: io.NewSectionReader(f, 0, v.Size)}, f)
+	err := t.client.Get(ctx, version, &comparer{want: io.NewSectionReader(localfs.Content(f), 0, v.Size)}, f)
 	if errors.Is(err, errDiffers) {
 		return false, nil
 	}
@@ -183,8 +184,7 @@ func (e *engine) recordVerdict(item syncItem, t *transfer) {
 		// The local content is no new work, so it counts as synced, and the drive's state wins.
 		item.Synced.Content = item.On[local].Content
 		if !item.Has(remote) {
-			e.reportOnce(reconcile.Root, `Files that were deleted in the drive, or moved out of the synced folder, `+
-				`are removed here too. "valise trash" lists the deleted ones.`)
+			e.reportOnce(reconcile.Root, newNotice(i18n.Key("desktop.notice.removed_too")).withHint(`"valise trash" lists the deleted ones.`))
 		}
 	case !item.Has(remote): // upload it as a new file
 		item.Synced = reconcile.State{}

@@ -84,6 +84,9 @@ func (e *engine) nextRound() time.Time {
 		unlessSeen(e.saveTime())
 	}
 	unlessSeen(e.burstEnd())
+	if e.Observer != nil && len(e.inFlight) > 0 { // to show the progress
+		next.set(e.summarising.refreshedAt.Add(summaryInterval))
+	}
 	if !e.isOnline() {
 		next.set(latest(e.offline.until, e.roundStarted))
 		return next.at

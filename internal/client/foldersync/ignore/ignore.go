@@ -162,7 +162,7 @@ func matchName(pattern, name string) bool {
 
 // IsJunk reports whether name is a file manager's metadata file. Such files are deleted with their folder.
 func IsJunk(name string) bool {
-	return name == ".DS_Store" || name == "Thumbs.db" || name == "desktop.ini" || name == ".directory"
+	return name == ".DS_Store" || name == ".directory" || strings.EqualFold(name, "Thumbs.db") || strings.EqualFold(name, "desktop.ini")
 }
 
 // IsTemporary reports whether name is an editor's lock, swap or backup file, or a partial download.

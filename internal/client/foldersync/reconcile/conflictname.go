@@ -26,10 +26,20 @@ func IsConflictName(name string) bool {
 	return strings.Contains(name, "conflict") && conflictMarks.MatchString(name)
 }
 
+// IsConflictOf reports whether name is that of a conflict copy that host has made, outside a Git repository's database.
+func IsConflictOf(name, host string) bool {
+	_, rest, isMarked := strings.Cut(conflictMarks.FindString(name), " (conflict ")
+	words := strings.Split(strings.TrimSuffix(rest, ")"), " ") // the date, the host, and perhaps a counter
+	return isMarked && words[1] == host
+}
+
+// UnmarkedName returns name without its conflict mark.
+func UnmarkedName(name string) string { return conflictMarks.ReplaceAllString(name, "") }
+
 // MarkedName returns name with a mark, which replaces any earlier conflict mark. Set inGit for a file in the database
 // of a git repository.
 func MarkedName(name, mark string, inGit bool) string {
-	name = conflictMarks.ReplaceAllString(name, "")
+	name = UnmarkedName(name)
 	if inGit {
 		return gitMarked(name, mark)
 	}

@@ -123,6 +123,8 @@ type Drive struct {
 	Executable     bool   // kept even if the local file system has no such bit
 	Changed        int64  // when the server last changed the version, in Unix seconds by its own clock
 	OldPlaceDigest uint64 // digest of its place before the last move; 0 if unknown
+	RealName       string // set if the local file system rejects the name, so that the trees hold a substitute
+	FromOutside    bool   // the content came from outside the organisation
 
 	Shared     bool // the root of a shared folder
 	NewShare   bool // a shared folder never synced here; a local folder must not be joined with it by name

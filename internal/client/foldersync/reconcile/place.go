@@ -113,7 +113,7 @@ func (p planner) resolveCollision(item, occupant Item, side Side) Step {
 	case !willLeave && side == Local:
 		return occupant.step(Conflict, Local)
 	case !willLeave && occupant.On[Local].equalFold(where):
-		return item.blocked(fmt.Sprintf("the drive treats its name and %q as the same; rename one", where.Name))
+		return item.blocked(fmt.Sprintf(ReasonNameClash+"%q as the same; rename one", where.Name))
 	case willLeave && !p.lookingAhead && p.isWaiting(occupant):
 		// The occupant is waiting too, possibly for this item. A temporary name breaks the cycle.
 		return occupant.step(MoveAside, side)

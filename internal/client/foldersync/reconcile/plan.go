@@ -166,8 +166,7 @@ func (p planner) planOneSided(item Item, side Side) Step {
 	case item.WasSynced():
 		return p.planDeletion(item, side)
 	case side == Local && item.Drive.Shared:
-		return item.blocked("it is no longer shared with you; files that were not uploaded stay here until you move " +
-			"them to another folder")
+		return item.blocked(ReasonUnshared)
 	}
 	return p.planPlacement(item, Create, side.Other())
 }
@@ -208,7 +207,7 @@ func (p planner) planDeletion(item Item, side Side) Step {
 	}
 	// A file that is still unverified here was permanently deleted, so it could not be compared with the drive.
 	if side == Local && item.Unverified {
-		return item.blocked(reasonPurged)
+		return item.blocked(ReasonPurged)
 	}
 
 	if successor := p.successorOf(item); successor.ID != 0 {
@@ -273,12 +272,17 @@ func (p planner) coveredByAncestor(item Item, side Side) bool {
 
 // A permanently deleted file has no versions left to verify against. To upload it would undo the deletion, and to
 // remove it could destroy the only copy of newer content, so the user decides.
-const reasonPurged = "it was permanently deleted in the drive, and this copy may be newer: " +
-	"delete it, or rename it to upload it"
+// Some of the reasons for which a step waits, or their beginnings.
+const (
+	ReasonPurged    = "it was permanently deleted in the drive, and this copy may be newer: delete it, or rename it to upload it"
+	ReasonUnshared  = "it is no longer shared with you; files that were not uploaded stay here until you move them to another folder"
+	ReasonNameClash = "the drive treats its name and "
+	ReasonLeftover  = "it was deleted in the drive, but contains "
+)
 
 // LeftoverReason returns the reason why a deleted folder is kept locally: it contains the unsynced entry name.
 func LeftoverReason(name string) string {
-	return fmt.Sprintf("it was deleted in the drive, but contains %q, which is not synced; delete or move that item", name)
+	return fmt.Sprintf(ReasonLeftover+"%q, which is not synced; delete or move that item", name)
 }
 
 // deletionOverride returns the kind of step that cancels an item's deletion, or Wait if the deletion stands.

@@ -33,8 +33,18 @@ func TestSyncWithThirdPartyPrograms(t *testing.T) {
 			usbStick.sh("echo 3 >A; mv d e")
 			expectBoth(client, usbStick, "A=3 e/ e/b=2")
 
-			client.sh("test -x A; echo 4 >'what?'")
-			usbStick.waitForMessage("this file system does not allow ? in names")
+			// A forbidden name gets a substitute, which is translated back only for that file.
+			client.sh("test -x A; rm -r e; mkdir 'q:'; echo 4 >'q:/what?'")
+			usbStick.waitForFiles("A=3 q：/ q：/what？=4")
+			usbStick.sh("echo 5 >q：/what？; echo 6 >q：/typed？")
+			client.waitForFiles("A=3 q:/ q:/typed？=6 q:/what?=5")
+			usbStick.sh("mv q：/what？ .")
+			client.waitForFiles("A=3 q:/ q:/typed？=6 what?=5")
+			client.sh("echo 7 >what？")
+			usbStick.waitForFiles("A=3 q：/ q：/typed？=6 what？ (c76224f6)=5 what？=7")
+			usbStick.resync(func() { client.save("rm -r q:") })
+			usbStick.waitForFiles("A=3 what？ (c76224f6)=5 what？=7")
+			client.waitForFiles("A=3 what?=5 what？=7")
 		},
 
 		"vim": func(t *testing.T, client, peer *syncClient) {

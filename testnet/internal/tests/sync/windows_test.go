@@ -24,11 +24,15 @@ var windowsScript string
 // It is not parallel, because building for Windows and setting up Wine would starve the other tests.
 func TestWindowsClientUnderWine(t *testing.T) {
 	dir := t.TempDir()
-	build := exec.Command("go", "build", "-o", dir, "./cmd/valise")
-	build.Dir = proctest.SourceRoot()
-	build.Env = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0")
-	_, err := proctest.Output(build)
-	must.OK(t, err)
+	for _, build := range []*exec.Cmd{
+		exec.Command("go", "build", "-o", dir, "./cmd/valise"),
+		exec.Command("go", "test", "-vet=off", "-c", "-o", dir, "./internal/client/localfs"),
+	} {
+		build.Dir = proctest.SourceRoot()
+		build.Env = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0")
+		_, err := proctest.Output(build)
+		must.OK(t, err)
+	}
 	must.OK(t, exec.Command("cp", proctest.Binary(t), dir+"/valise").Run())
 
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})

@@ -80,14 +80,46 @@ grep held w/held.txt
 exec 3>&-
 eventually grep replaced w/held.txt
 
-echo '# Reserved names are reported, and not deleted'
-for name in CON nul 'a:b' 'what?' 'dot.'; do echo 1 >"l/$name"; done
-mkdir l/AUX
-eventually status_has 'in 6 files'
-eventually status_has 'CON.*not allowed on Windows'
-same -x CON -x nul -x a:b -x 'what?' -x dot. -x AUX
-for name in CON nul 'a:b' 'what?' 'dot.' AUX; do mv "l/$name" "l/x$(echo "$name" | tr -d ':?.')"; done
+echo '# Reserved names arrive under substitutes, and keep their names in the drive'
+mkdir -p l/names/AUX
+for name in CON AUX/nul.txt 'Re: offer.eml' 'dot.'; do echo 1 >"l/names/$name"; done
+for name in CON_ AUX_/nul_.txt 'Re： offer.eml' 'dot._'; do eventually grep 1 "w/names/$name"; done
+echo 22 >'w/names/Re： offer.eml'
+eventually grep 22 'l/names/Re: offer.eml'
+mv w/names/CON_ w/names/AUX_
+eventually grep 1 l/names/AUX/CON
+echo 333 >'w/names/typed： name'
+eventually grep 333 'l/names/typed： name'
+windows cp -r drive:up/names copied
+grep 22 'copied/Re： offer.eml'
+
+echo '# A folder with a custom icon is removed, and its files are not uploaded'
+echo icon >w/names/Desktop.ini
+wine attrib +r 'w\names'
+eventually status_has 'is in sync'
+test ! -e l/names/Desktop.ini
+rm -r l/names
 eventually same
+
+echo '# A download keeps the attributes of the file that it replaces'
+wine attrib +h 'w\held.txt'
+echo again >l/held.txt
+eventually grep again w/held.txt
+eventually sh -c "wine attrib 'w\held.txt' | grep ' H '"
+
+echo "# Excel's temporary file waits beside a lock file, and is never ignored"
+touch 'w/~$book.xlsx'
+echo 1 >w/20260305
+eventually status_has '20260305.*temporary name'
+test ! -e l/20260305
+rm 'w/~$book.xlsx'
+eventually same
+
+echo '# The file system layer'
+wine localfs.test.exe -test.run OnWindows </dev/null
+
+echo '# There is no service, but a hint'
+windows sync --service w 2>&1 | grep 'desktop app'
 
 echo '# An edit that keeps the size and the modification time'
 echo aaaa >w/vault
