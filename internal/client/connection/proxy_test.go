@@ -236,11 +236,3 @@ func TestProxyLogin(t *testing.T) {
 		})
 	}
 }
-
-// clearProxyVariables makes the system's settings apply during a test.
-func clearProxyVariables(t *testing.T) {
-	for _, name := range []string{"HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY"} {
-		t.Setenv(name, "")
-		t.Setenv(strings.ToLower(name), "")
-	}
-}

@@ -10,9 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"os/exec"
-	"runtime"
 	"strings"
 	"time"
 
@@ -38,6 +35,7 @@ type User struct {
 	Account string `json:"sub"`
 	Name    string `json:"name"`
 	Email   string `json:"email"`
+	Locale  string `json:"locale,omitempty"` // the language that the user has chosen, if any
 }
 
 // String returns the user's name and address, or the account ID if both are empty.
@@ -141,6 +139,29 @@ func (s Site) WhoAmI(ctx context.Context, token string) (user User, err error) {
 	return user, err
 }
 
+// SaveLogin stores a new token, and revokes the previous one. It returns the token's owner and where the token is kept.
+func (s Site) SaveLogin(ctx context.Context, token string) (user User, location string, err error) {
+	user, err = s.WhoAmI(ctx, token)
+	if err != nil {
+		return user, "", err
+	}
+	previous, _ := Load() // there may be no previous login to revoke
+	location, err = Save(Login{Site: s.Issuer, Email: user.Email, Secret: token})
+	if err == nil && previous.Secret != "" {
+		_ = previous.Revoke(ctx) // on failure, the user can revoke it under "My account"
+	}
+	return user, location, err
+}
+
+// Revoke revokes the login's token on its server.
+func (l Login) Revoke(ctx context.Context) error {
+	site, err := Discover(ctx, l.Site)
+	if err != nil {
+		return err
+	}
+	return site.RevokeToken(ctx, l.Secret)
+}
+
 // RevokeToken revokes a token on the server.
 func (s Site) RevokeToken(ctx context.Context, token string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.Revoke,
@@ -214,131 +235,4 @@ func describeOAuthError(err error) error {
 		return errors.New("the code expired before it was entered")
 	}
 	return fmt.Errorf("%s (%s)", oauthErr.ErrorDescription, oauthErr.ErrorCode)
-}
-
-const browserLoginTimeout = 15 * time.Minute
-
-// LoginInBrowser obtains a token through a local browser and a loopback redirect (RFC 8252).
-func (s Site) LoginInBrowser(ctx context.Context, device string, out io.Writer) (token string, err error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	ctx, cancel := context.WithTimeout(ctx, browserLoginTimeout)
-	defer cancel()
-
-	conf := s.oauth()
-	state := oauth2.GenerateVerifier()
-	verifier := oauth2.GenerateVerifier()
-	conf.RedirectURL = "http://" + listener.Addr().String() + "/"
-
-	results := make(chan loginResult, 1)
-	server := &http.Server{
-		ReadHeaderTimeout: requestTimeout,
-		Handler:           s.redirectHandler(ctx, conf, state, verifier, results),
-	}
-
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(listener) }()
-	defer func() {
-		shutdownCtx, stop := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		defer stop()
-		_ = server.Shutdown(shutdownCtx) // let the redirect reach the browser
-		<-served
-	}()
-
-	page := conf.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), oauth2.SetAuthURLParam("device", device))
-	opened := openBrowser(page)
-	fmt.Fprintf(out,
-		"%s\n\n  %s\n\nWaiting for you to log in ... (No browser on this machine? \"valise login "+
-			"--no-browser\" shows a code.)\n", browserInstructions(opened), page)
-
-	select {
-	case r := <-results:
-		return r.token, r.err
-	case err := <-served:
-		served <- err // the deferred shutdown waits for this value too
-		return "", err
-	case <-ctx.Done():
-		return "", errors.New("the login was not completed in time")
-	}
-}
-
-type loginResult struct {
-	token string
-	err   error
-}
-
-// redirectHandler serves the URL to which the browser returns after the login. It exchanges the authorization code
-// for a token, and sends the outcome to results.
-func (s Site) redirectHandler(
-	ctx context.Context, conf *oauth2.Config, state, verifier string, results chan<- loginResult,
-) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		query := r.URL.Query()
-		if r.URL.Path != "/" || query.Get("state") != state { // not a response to our request
-			http.NotFound(w, r)
-			return
-		}
-
-		token, err := exchange(ctx, conf, s, query, verifier)
-		donePage := strings.TrimSuffix(s.Issuer, "/") + "/authorize/done"
-		if err != nil {
-			donePage += "?error=1"
-		}
-		http.Redirect(w, r, donePage, http.StatusSeeOther)
-
-		select {
-		case results <- loginResult{token, err}:
-		default: // the page was opened twice
-		}
-	}
-}
-
-func browserInstructions(opened bool) string {
-	if opened {
-		return "Opening this page in your browser. If it does not appear, open it yourself:"
-	}
-	return "Open this page in a browser on this machine:"
-}
-
-// exchange validates the query of the browser's redirect, and exchanges its authorization code for a token.
-func exchange(ctx context.Context, conf *oauth2.Config, s Site, q url.Values, verifier string) (string, error) {
-	switch {
-	case q.Get("iss") != s.Issuer: // RFC 9207
-		return "", errors.New("the response came from a different server")
-	case q.Get("error") == "access_denied":
-		return "", errors.New("access was denied in the browser")
-	case q.Get("error") != "":
-		return "", fmt.Errorf("the server returned the error %q", q.Get("error"))
-	}
-
-	t, err := conf.Exchange(context.WithValue(ctx, oauth2.HTTPClient, siteClient), q.Get("code"),
-		oauth2.VerifierOption(verifier))
-	if err != nil {
-		return "", describeOAuthError(err)
-	}
-	return t.AccessToken, nil
-}
-
-// openBrowser reports whether it could start a browser for the page.
-func openBrowser(page string) bool {
-	command := []string{"xdg-open", page}
-	switch runtime.GOOS {
-	case "darwin":
-		command = []string{"open", page}
-	case "windows":
-		command = []string{"rundll32", "url.dll,FileProtocolHandler", page}
-	default:
-		if os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "" {
-			return false
-		}
-	}
-
-	cmd := exec.Command(command[0], command[1:]...)
-	if cmd.Start() != nil {
-		return false
-	}
-	go cmd.Wait() // the browser may run indefinitely
-	return true
 }

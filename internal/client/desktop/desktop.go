@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,7 +101,7 @@ WantedBy=default.target
 // networkEnvironment returns the unit's lines for the current proxy and certificate settings, which a service does not
 // inherit from the shell.
 func networkEnvironment() (lines string) {
-	for name := range strings.FieldsSeq("HTTPS_PROXY https_proxy HTTP_PROXY http_proxy NO_PROXY no_proxy SSL_CERT_FILE SSL_CERT_DIR") {
+	for name := range strings.FieldsSeq("HTTPS_PROXY https_proxy HTTP_PROXY http_proxy NO_PROXY no_proxy SSL_CERT_FILE SSL_CERT_DIR XDG_CURRENT_DESKTOP") {
 		value := os.Getenv(name)
 		if strings.HasPrefix(name, "SSL") {
 			paths := filepath.SplitList(value)
@@ -137,6 +139,10 @@ func systemctl(ctx context.Context, args ...string) error {
 // InstallService installs and starts a user service that runs this binary with args and dir at every login. It returns
 // the service's name.
 func InstallService(ctx context.Context, dir string, args ...string) (string, error) {
+	if runtime.GOOS == "windows" {
+		return "", errhint.Add(errors.New("--service needs systemd, which Windows does not have"),
+			"the folder is set up; start the Valise desktop app, which syncs it in the background")
+	}
 	args = append(args, dir)
 	hint := "configure your desktop to run this command at login: valise" + quoteArgs(args)
 	program, err := os.Executable()

@@ -22,14 +22,16 @@ const (
 // Notifier returns a function that shows a desktop notification until ctx is done, and never blocks. Messages that follow
 // within two seconds are combined. Errors are ignored, because "valise status" shows the messages too.
 func Notifier(ctx context.Context) func(text string) {
-	return newNotifier(ctx, func(text string) {
-		ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
-		defer cancel()
-		_ = show(ctx, text)
-	})
+	return newNotifier(ctx, Show, "\nRun \"valise status\" for more.")
 }
 
-func newNotifier(ctx context.Context, show func(string)) func(string) {
+// CombiningNotifier is like Notifier, for a program that has its own way to show notifications and their history.
+func CombiningNotifier(ctx context.Context, show func(context.Context, string) error) func(text string) {
+	return newNotifier(ctx, show, "\n…")
+}
+
+// newNotifier appends more to a notification that may omit messages.
+func newNotifier(ctx context.Context, show func(context.Context, string) error, more string) func(string) {
 	pending := make(chan string, maxCombined)
 	go func() {
 		for ctx.Err() == nil {
@@ -41,9 +43,11 @@ func newNotifier(ctx context.Context, show func(string)) func(string) {
 					text += "\n" + <-pending
 				}
 				if waiting+1 >= maxCombined {
-					text += "\nRun \"valise status\" for more."
+					text += more
 				}
-				show(text)
+				showCtx, cancel := context.WithTimeout(ctx, notifyTimeout)
+				_ = show(showCtx, text)
+				cancel()
 				lifecycle.Sleep(ctx, notifyInterval)
 			}
 		}
@@ -61,7 +65,8 @@ const windowsScript = `Add-Type -AssemblyName System.Windows.Forms, System.Drawi
 	`$icon = New-Object System.Windows.Forms.NotifyIcon; $icon.Icon = [System.Drawing.SystemIcons]::Information; ` +
 	`$icon.Visible = $true; $icon.ShowBalloonTip(8000, 'Valise', $env:VALISE_MESSAGE, 'Info'); Start-Sleep 8; $icon.Dispose()`
 
-func show(ctx context.Context, text string) error {
+// Show shows one notification.
+func Show(ctx context.Context, text string) error {
 	switch runtime.GOOS {
 	case "windows":
 		cmd := exec.CommandContext(ctx, "powershell", "-NoProfile", "-NonInteractive", "-Command", windowsScript)

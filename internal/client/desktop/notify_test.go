@@ -1,6 +1,7 @@
 package desktop
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 )
@@ -8,7 +9,10 @@ import (
 func TestNotificationsThatFollowQuicklyAreCombined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shown := make(chan string)
-		notify := newNotifier(t.Context(), func(text string) { shown <- text })
+		notify := CombiningNotifier(t.Context(), func(_ context.Context, text string) error {
+			shown <- text
+			return nil
+		})
 		notify("resumed")
 		<-shown
 		notify("a conflict")

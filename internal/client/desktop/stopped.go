@@ -33,5 +33,5 @@ func ReportStop(ctx context.Context, dir string, started time.Time, err error) {
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), notifyTimeout)
 	defer cancel()
-	_ = show(ctx, strings.TrimSuffix("Syncing has stopped: "+err.Error()+"; "+errhint.Of(err), "; ")+".")
+	_ = Show(ctx, strings.TrimSuffix("Syncing has stopped: "+err.Error()+"; "+errhint.Of(err), "; ")+".")
 }

@@ -1,11 +1,8 @@
 package cli
 
 import (
-	"net/http"
-
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/adminapi"
-	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/credentials"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
@@ -22,14 +19,5 @@ func DriveClient() (*driveapi.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-
-	transport := connection.NewTransport(connection.Timeout)
-	transport.MaxIdleConnsPerHost = foldersync.MaxConnections
-	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &driveapi.Client{
-		Site:        login.Site,
-		Token:       login.Secret,
-		Compression: new(driveapi.Compression),
-		HTTP:        &http.Client{Transport: transport, CheckRedirect: noRedirect},
-	}, nil
+	return foldersync.NewClient(login.Site, login.Secret), nil
 }

@@ -59,21 +59,9 @@ valise login --no-browser https://drive.example.org`,
 		if err != nil {
 			return fmt.Errorf("log in at %s: %w", site.Issuer, err)
 		}
-		user, err := site.WhoAmI(ctx, token)
+		user, location, err := site.SaveLogin(ctx, token)
 		if err != nil {
 			return err
-		}
-
-		previous, _ := credentials.Load() // there may be no previous login to revoke
-		location, err := credentials.Save(credentials.Login{Site: site.Issuer, Email: user.Email, Secret: token})
-		if err != nil {
-			return err
-		}
-
-		if previous.Secret != "" {
-			if old, err := credentials.Discover(ctx, previous.Site); err == nil {
-				_ = old.RevokeToken(ctx, previous.Secret) // on failure, the user can revoke it under "My account"
-			}
 		}
 		fmt.Fprintf(c.Stdout, "Logged in as %s at %s.\nThe token is stored in %s.\n", user, site.Issuer, location)
 		return nil
@@ -100,11 +88,7 @@ valise logout`,
 		if err != nil {
 			return err
 		}
-		site, err := credentials.Discover(ctx, login.Site)
-		if err == nil {
-			err = site.RevokeToken(ctx, login.Secret)
-		}
-		if err != nil && !c.opt.force {
+		if err := login.Revoke(ctx); err != nil && !c.opt.force {
 			return &errhint.Error{
 				Err:  err,
 				Hint: `try again later, or use --force and revoke the token on the "My account" page`,

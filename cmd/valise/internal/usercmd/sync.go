@@ -80,6 +80,9 @@ valise sync --service --exclude Attachments ~/Valise`,
 		if err != nil {
 			return err
 		}
+		if desktop.IsInOneDrive(dir) {
+			c.warn([]string{dir + " is inside OneDrive; two programs that sync the same files cause conflicts"})
+		}
 		if err := c.excludeAll(ctx, dir); err != nil {
 			return err
 		}
