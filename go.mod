@@ -59,6 +59,8 @@ require (
 )
 
 require (
+	fyne.io/systray v1.12.2 // the desktop app's icon and menu, without cgo
+	github.com/atotto/clipboard v0.1.4 // the desktop app's "Copy link"
 	github.com/go-ldap/ldap/v3 v3.4.15
 	golang.org/x/sync v0.25.0
 )

@@ -15,5 +15,5 @@ export async function openRequestedDialog() {
   await navigate('/drive', true)
   if (link) return linkSettings(link)
   const entries = await Promise.all(params.getAll('share').map(id => getEntry(encodeURIComponent(id))))
-  return entries.length === 1 ? share(entries[0]!) : compose(entries)
+  return entries.length === 1 && !params.has('compose') ? share(entries[0]!) : compose(entries)
 }
