@@ -18,7 +18,7 @@ ifeq ($(MAKELEVEL),0)
 export GOFLAGS := -trimpath $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(GO) env GOFLAGS)
 endif
 
-.PHONY: build cross packages release clients desk addon page reference screenshots demo clean
+.PHONY: build cross packages release clients desk desktop addon page reference screenshots demo clean
 .PHONY: test test-cluster test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
 .PHONY: race-clusters test-install test-upgrades test-go-install check lint api jitter bench fuzz soak chaos simulate models
 
@@ -43,6 +43,11 @@ desk: clients # the former name of the target
 clients: ## the client for macOS and Windows, which has only the commands for users
 	GOOS=darwin GOARCH=arm64 $(GO) build -o bin/macos/valise ./cmd/valise
 	GOOS=windows GOARCH=amd64 $(GO) build -o bin/windows/valise.exe ./cmd/valise
+
+DESKTOPS := linux/amd64 windows/amd64
+desktop: ## the desktop app's Debian package and Windows installer, in bin; needs dpkg-deb and wixl
+	mkdir -p bin
+	for platform in $(DESKTOPS); do sh packaging/desktop/build.sh $$platform bin || exit; done
 
 addon: ## the Thunderbird add-on, bin/valise.xpi
 	mkdir -p bin
@@ -133,7 +138,7 @@ test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME
 	$(TIER) $(RETRY) external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
 
 OTHER_EXTERNAL = $$($(GO) list -tags external ./... | grep -vE '/mailgw|/tests/(mail|mailservers|browser|install)$$')
-test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters and the mount
+test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters, the mount and the desktop app
 	sh scripts/install-mail-servers.sh
 	$(EXTERNAL) $(OTHER_EXTERNAL) -- $(TESTFLAGS) -p 2 -parallel 2
 
@@ -141,7 +146,7 @@ WEB_ASSETS := node/internal/drive/webui/assets/* node/gateway/assets/* node/api/
 test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chromium, the essential flows in Firefox and WebKit, and the add-on in Thunderbird
 	sh scripts/install-mail-servers.sh
 	$(WITH_TOOLS) sh -c '"$$VALISE_BIOME" lint --error-on-warnings'
-	for project in node/internal/drive/webui thunderbird node/session node/gateway; do \
+	for project in node/internal/drive/webui thunderbird node/session node/gateway cmd/valise-desktop/internal/page; do \
 		$(WITH_TOOLS) sh -c '"$$VALISE_TSC" -p "$$0"' $$project || exit; \
 	done
 	@before=$$(cksum $(WEB_ASSETS)); $(MAKE) -s page && test "$$before" = "$$(cksum $(WEB_ASSETS))" || \
@@ -152,7 +157,7 @@ test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chr
 # compute, that measure memory, or that move hundreds of megabytes.
 SEQUENTIAL := apicheck|chunking|codec|delta|desktop|drive|dsn|filebatch|httpdigest|i18n|ignore|layers|office|placeholder|placement
 SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|status|tiers|voters|zipstream
-RACE_PKG := ./authz ./cmd/valise/internal/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
+RACE_PKG := ./authz ./cmd/valise/internal/... ./cmd/valise-desktop/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
@@ -177,7 +182,7 @@ race-clusters: # whole clusters with concurrent users and faults
 
 precompile: # fills the build cache for the upgrade tests, the Windows test and the race detector
 	cd "$$(sh scripts/released.sh $(lastword $(RELEASES)))" && $(GO) list -buildvcs=false -export ./cmd/valise >/dev/null
-	GOOS=windows $(GO) list -export ./cmd/valise >/dev/null
+	GOOS=windows $(GO) list -export ./cmd/valise ./cmd/valise-desktop >/dev/null
 	CGO_ENABLED=1 $(GO) list -export -race ./testnet/internal/clustertest >/dev/null
 
 # Static checks
@@ -191,10 +196,11 @@ lint: ## gofmt, vet, staticcheck, a tidy go.mod, and compatibility of exported n
 	$(GO) vet -tags long,external,release ./...
 	$(GO) vet -tags testhooks ./cmd/valise/internal/sitecmd
 	GOOS=darwin $(GO) vet ./internal/client/localfs ./internal/base/syslimits
-	GOOS=windows $(GO) vet ./internal/client/localfs ./internal/base/syslimits
+	GOOS=windows $(GO) vet ./internal/client/localfs ./internal/client/connection ./internal/base/syslimits ./cmd/valise-desktop/...
 	for os in darwin windows; do GOOS=$$os $(GO) list -deps ./cmd/valise >/dev/null || exit; done
 	GOOS=wasip1 GOARCH=wasm $(GO) vet ./thunderbird/chunker
 	$(GO) tool staticcheck -tags long,external,release ./...
+	staticcheck=$$($(GO) tool -n staticcheck) && GOOS=windows $$staticcheck -tags external ./cmd/valise-desktop/... ./internal/client/connection
 	$(GO) mod tidy -diff
 	$(MAKE) api
 

@@ -21,6 +21,14 @@ need chromium-driver chromedriver
 need firefox-esr firefox-esr
 need webkit2gtk-driver WebKitWebDriver
 need xvfb Xvfb
+need xdotool xdotool
+need xclip xclip
+need xfce4-panel xfce4-panel
+need xdg-utils xdg-open
+need desktop-file-utils desktop-file-validate
+need wixl wixl
+need msitools msiextract
+need osslsigncode osslsigncode
 need ejabberd ejabberdctl
 need slapd slapd
 need ldap-utils ldapadd

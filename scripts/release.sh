@@ -38,5 +38,8 @@ for platform in $PLATFORMS; do
 	case $platform in
 	linux/amd64 | linux/arm64) PROGRAM=$program NATIVE=$work/native VERSION=$version sh packaging/build.sh "$arch" $out ;;
 	esac
+	case $platform in
+	linux/amd64 | linux/arm64 | windows/amd64) VERSION=${version%%-*} sh packaging/desktop/build.sh "$platform" $out ;;
+	esac
 done
-(cd $out && export LC_ALL=C && sha256sum valise_* >SHA256SUMS && cat SHA256SUMS)
+(cd $out && export LC_ALL=C && sha256sum valise[_-]* >SHA256SUMS && cat SHA256SUMS)
