@@ -125,7 +125,9 @@ func (s *screen) choose(state string, entry int) {
 		}
 		return top, bottom
 	}
-	xdotool := func(args ...any) { must.Value[string](s.t)(s.run(strings.Fields("xdotool " + fmt.Sprintln(args...))...)) }
+	xdotool := func(args ...any) {
+		must.Value[string](s.t)(s.run(strings.Fields("xdotool " + fmt.Sprintln(args...))...))
+	}
 
 	xdotool("mousemove", at.X-3, at.Y-5, "click", 3)
 	var top, bottom int
