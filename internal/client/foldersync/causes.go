@@ -26,7 +26,7 @@ const (
 	OtherAccount    // the folder was set up with another account
 	FolderMissing   // on this computer
 	NotInDrive      // the drive's folder was deleted, or is no longer shared
-	StateDamaged    // see ResetState
+	StateDamaged    // see Repair
 	SyncedElsewhere // another process syncs the folder
 
 	// These stop one file or subfolder.

@@ -231,11 +231,13 @@ func writeSynced(name string, text []byte) error {
 	if err != nil {
 		return err
 	}
-	_, writeErr := f.Write(text)
+	if _, err := f.Write(text); err != nil { // truncating would now append zeros
+		return errors.Join(err, f.Close())
+	}
 	truncateErr := f.Truncate(int64(len(text)))
 	syncErr := f.Sync()
 	closeErr := f.Close()
-	return errors.Join(writeErr, truncateErr, syncErr, closeErr)
+	return errors.Join(truncateErr, syncErr, closeErr)
 }
 
 // Unsync removes a folder's sync metadata. The files are kept on both sides.

@@ -29,11 +29,13 @@ const pausedProblem = `syncing is paused until you run "valise resume"`
 func readSettings(dir string) (s Settings, err error) {
 	name := filepath.Join(dir, metaDirName, settingsName)
 	data, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(data) == 0 { // a full disk leaves an empty file
 		return s, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(data, &s)
+		if err = json.Unmarshal(data, &s); err != nil {
+			err = causedError{err, StateDamaged}
+		}
 	}
 	if s.Format > 1 {
 		err = errors.New("it was written by a newer version of Valise")

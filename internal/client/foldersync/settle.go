@@ -90,5 +90,12 @@ func moveToFreeName(path, wanted string) error {
 	}
 }
 
-// ResetState deletes the sync state of a folder that is not being synced. The next Run compares both sides.
-func ResetState(dir string) error { return os.Remove(filepath.Join(dir, metaDirName, stateName)) }
+// Repair deletes the damaged settings or else the sync state of a folder that is not being synced. Without a state, the next
+// Run compares both sides.
+func Repair(dir string) error {
+	name := stateName
+	if _, err := readSettings(dir); CauseOf(err) == StateDamaged {
+		name = settingsName
+	}
+	return os.Remove(filepath.Join(dir, metaDirName, name))
+}

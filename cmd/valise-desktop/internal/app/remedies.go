@@ -49,7 +49,7 @@ func (a *App) Repair(dir string) error {
 	if err != nil || a.summaryOf(dir).Stopped != foldersync.StateDamaged {
 		return refuse(i18n.Key("desktop.error.outdated"))
 	}
-	return f.whileStopped(func() (bool, error) { return true, foldersync.ResetState(dir) })
+	return f.whileStopped(func() (bool, error) { return true, foldersync.Repair(dir) })
 }
 
 // StopSyncing is "valise unsync". The files are kept on both sides.
