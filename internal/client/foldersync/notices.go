@@ -15,6 +15,9 @@ type Notice struct {
 	hint string // the command that reacts to it, which an app does not show
 }
 
+// IsConflict reports whether the notice is about a new entry of Summary.Conflicts.
+func (n Notice) IsConflict() bool { return n.Key == "desktop.notice.conflict" }
+
 // In returns the text of the notice.
 func (n Notice) In(lang i18n.Lang) string { return lang.T(n.Key, n.Args...) }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/format/filename"
 )
 
 // An Observer follows a synced folder in the same process. Unlike StatusOf, it causes no work and no requests. Its
@@ -136,16 +137,28 @@ func (e *engine) listStuck() (list []Stuck) {
 	return list
 }
 
-// ownConflicts omits the conflict copies of other computers, because only their users know what to keep.
+// noteOwnConflict remembers a new conflict copy. Those of other computers are not offered for settling, because only their
+// users know what to keep.
+func (e *engine) noteOwnConflict(where place) {
+	const maxRemembered = 1000
+	if len(e.OwnConflicts) >= maxRemembered {
+		e.OwnConflicts = e.OwnConflicts[1:]
+	}
+	e.OwnConflicts = append(e.OwnConflicts, where)
+	e.unsaved++
+}
+
 func (e *engine) ownConflicts() (paths []string) {
-	const maxExamined = 2000 // the newest ones
-	ids := e.listAll(conflicts)
-	for _, id := range ids[max(0, len(ids)-maxExamined):] {
-		if item := e.Get(id); len(paths) < maxListed && isPlaced(item) && reconcile.IsConflictOf(item.On[local].Name, e.Host) {
-			paths = append(paths, e.displayPath(id))
+	isScanned := len(e.scanner.pendingScans) == 0
+	e.OwnConflicts = slices.DeleteFunc(e.OwnConflicts, func(where place) bool { return isScanned && e.localAt(where).ID == 0 })
+	for _, where := range e.OwnConflicts {
+		if item := e.localAt(where); item.ID != 0 && !insideGit(e.path(local, where.Parent)) {
+			paths = append(paths, e.displayPath(item.ID))
 		}
 	}
-	return paths
+	slices.SortFunc(paths, filename.Compare)
+	paths = slices.Compact(paths)
+	return paths[:min(len(paths), maxListed)]
 }
 
 // noteChange tells the Observer about a step. Call it before the step is recorded, while a deleted item has a path.

@@ -126,6 +126,7 @@ func (e *engine) restoreAsConflict(retiredAs string, original place) error {
 }
 
 func (e *engine) reportConflict(name string, copy place) {
+	e.noteOwnConflict(copy)
 	e.report(newNotice(i18n.Key("desktop.notice.conflict"), "name", path.Join(e.displayPath(copy.Parent), name), "copy", copy.Name))
 }
 

@@ -79,6 +79,8 @@ type meta struct {
 	Mentioned map[string]string `cbor:",omitempty"` // inode and birth time -> path, for the local folders that ignore rules name
 	ReadOnly  map[string]bool   `cbor:",omitempty"` // on a mount: by the drive ID of each shared folder
 
+	OwnConflicts []place `cbor:",omitempty"` // the conflict copies that were made here; other computers may have the same name
+
 	FormerRules [][]byte          `cbor:",omitempty"` // earlier contents of .valiseignore, until engine.matchIncluded has finished
 	Origins     map[string]origin `cbor:",omitempty"` // with the keys of Mentioned, for the folders that were synced until their exclusion
 }

@@ -52,7 +52,7 @@ func TestImportedUsersAreInvitedInOneStep(t *testing.T) {
 	boss.Open(page).Submit(page, "group", "absent").WantInvalid("group")
 	invite("new", "80 of 81 sent")
 	for i := range 80 {
-		c.setPasswordAt(c.invitationTo(fmt.Sprintf("user%d@example.org", i), 1)).WantText("connect a phone")
+		c.setPasswordAt(c.invitationTo(fmt.Sprintf("user%d@example.org", i), 1)).WantText("desktop app is a preview")
 	}
 	invite("new", "0 of 1 sent")
 	invite("all", "80 of 81 sent")

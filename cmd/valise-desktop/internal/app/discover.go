@@ -58,7 +58,11 @@ func parseAddress(typed string) (domain, server string) {
 	if isEmail {
 		typed = typed[at+1:]
 	}
-	if !strings.Contains(typed, "://") {
+	switch {
+	case strings.Contains(typed, "://"):
+	case strings.HasPrefix(typed, "127.0.0.1:") || strings.HasPrefix(typed, "localhost:"): // as in the quick start
+		typed = "http://" + typed
+	default:
 		typed = "https://" + typed
 	}
 	u, err := url.Parse(typed)

@@ -19,6 +19,7 @@ func TestAddressesAsPeopleTypeThem(t *testing.T) {
 		"HTTPS://Valise.example.org/drive/x@": {"", "https://valise.example.org"},
 		"valise.example.org:8443/":            {"", "https://valise.example.org:8443"},
 		"http://127.0.0.1:8080":               {"", "http://127.0.0.1:8080"},
+		"localhost:8081":                      {"", "http://localhost:8081"},
 		"https://[::1]:8443":                  {"", "https://[::1]:8443"},
 		"https://valise.example.org@other.":   {},
 		"ann@":                                {},

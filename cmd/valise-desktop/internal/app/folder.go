@@ -166,7 +166,13 @@ func (f *folder) Changed(c foldersync.Change) {
 }
 
 // Noticed implements foldersync.Observer.
-func (f *folder) Noticed(n foldersync.Notice) { f.app.announce(Notice{Text: n.In(f.app.State().Lang)}) }
+func (f *folder) Noticed(n foldersync.Notice) {
+	if text := n.In(f.app.State().Lang); n.IsConflict() { // the page shows it until it is settled
+		f.app.Notify(text)
+	} else {
+		f.app.announce(Notice{Text: text})
+	}
+}
 
 // SetPaused pauses or resumes all folders. A pause outlasts a restart.
 func (a *App) SetPaused(paused bool) (err error) {

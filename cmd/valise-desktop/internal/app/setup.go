@@ -8,16 +8,19 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/valise-mail/valise/internal/client/desktop"
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/i18n"
 )
 
 const folderName = "Valise"
+
+var ownFolderName = regexp.MustCompile(`^(?i:valise)( \(\d+\))?$`)
 
 // A Location is a directory that the user considers syncing with their drive.
 type Location struct {
@@ -26,16 +29,21 @@ type Location struct {
 	Free     int64 // bytes on its disk; -1 if unknown
 }
 
-// LocationIn returns the directory to sync when the user picks one. Unless that is meant for Valise, it is a new
-// subfolder, so that nobody uploads all their documents by accident. "" stands for the home directory.
+// LocationIn returns the directory to sync when the user picks one. Unless that is itself meant for Valise, it is an unused
+// subfolder, so that nobody uploads their documents, or those of the computer's previous user, by accident. "" stands for the
+// home directory.
 func LocationIn(picked string) string {
 	if picked == "" {
 		picked, _ = os.UserHomeDir() // otherwise CheckLocation rejects the result
-	}
-	if foldersync.IsSynced(picked) || strings.EqualFold(filepath.Base(picked), folderName) {
+	} else if foldersync.IsSynced(picked) || ownFolderName.MatchString(filepath.Base(picked)) {
 		return picked
 	}
-	return filepath.Join(picked, folderName)
+	for n := 1; ; n++ {
+		dir := filepath.Join(picked, filename.Numbered(folderName, n))
+		if entries, _ := os.ReadDir(dir); len(entries) == 0 {
+			return dir
+		}
+	}
 }
 
 // CheckLocation describes a directory, which need not exist. It fails if that cannot be synced.

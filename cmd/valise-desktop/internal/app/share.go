@@ -123,7 +123,7 @@ func locateOrUpload(ctx context.Context, client *driveapi.Client, path string) (
 // a folder, because it says what such a link includes.
 func (a *App) copyLinks(client *driveapi.Client, ids []string) error {
 	var links []string
-	isNew := false
+	var isNew, isCopy bool
 	for _, id := range ids {
 		var created apitypes.ShareResponse
 		entry, err := client.Stat(a.ctx, id, "")
@@ -139,6 +139,7 @@ func (a *App) copyLinks(client *driveapi.Client, ids []string) error {
 			return explain(err, i18n.Key("desktop.error.offline"))
 		}
 		links = append(links, created.Links[0].Link)
+		isCopy = isCopy || entry.Parent == apitypes.DriveAttachments && !created.Links[0].Reused
 		isNew = isNew || !created.Links[0].Reused
 	}
 
@@ -147,6 +148,8 @@ func (a *App) copyLinks(client *driveapi.Client, ids []string) error {
 	case a.Copy(text) != nil:
 		a.announce(Notice{Text: lang.T("desktop.share.no_clipboard"), Detail: text})
 		a.ShowPage()
+	case isCopy:
+		a.Notify(lang.T("desktop.share.copied", "count", len(links)) + " " + lang.T("desktop.share.from_attachments"))
 	case isNew:
 		a.Notify(lang.T("desktop.share.copied", "count", len(links)))
 	default:

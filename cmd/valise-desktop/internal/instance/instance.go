@@ -62,7 +62,7 @@ func Claim(request Request) (*Instance, error) {
 	if err := os.MkdirAll(i.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	i.lock, err = os.OpenFile(i.hostFile("lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	i.lock, err = os.OpenFile(i.runtimeFile("lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -86,10 +86,9 @@ func Claim(request Request) (*Instance, error) {
 	return i, nil
 }
 
-// hostFile returns the path of a file that differs between computers, which may share the user's home directory.
-func (i *Instance) hostFile(kind string) string {
-	host, _ := os.Hostname()
-	return filepath.Join(i.Dir, cmp.Or(host, "localhost")+"."+kind)
+// runtimeFile returns the path of a file that must differ between computers, which may share the user's home directory.
+func (i *Instance) runtimeFile(kind string) string {
+	return filepath.Join(cmp.Or(os.Getenv("XDG_RUNTIME_DIR"), i.Dir), "valise-desktop."+kind)
 }
 
 func (i *Instance) listen() (err error) {
@@ -100,7 +99,7 @@ func (i *Instance) listen() (err error) {
 	i.URL = "http://" + i.listener.Addr().String() + "/" + rand.Text() + "/"
 
 	// Overwriting the file in place works even on a full disk, where the app must start to say so.
-	f, err := os.OpenFile(i.hostFile("url"), os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(i.runtimeFile("url"), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		_, err = fmt.Fprintf(f, "%-80s", i.URL)
 		err = errors.Join(err, f.Close())
@@ -112,7 +111,7 @@ func (i *Instance) listen() (err error) {
 }
 
 func (i *Instance) deliver(request Request) error {
-	address, err := os.ReadFile(i.hostFile("url"))
+	address, err := os.ReadFile(i.runtimeFile("url"))
 	if err != nil {
 		return err
 	}

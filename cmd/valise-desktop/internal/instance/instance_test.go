@@ -27,6 +27,7 @@ func (echoPages) FinishLogin(w http.ResponseWriter, _ *http.Request) { io.WriteS
 func serve(t *testing.T) (*Instance, <-chan Request) {
 	t.Helper()
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
 	i := must.Value[*Instance](t)(Claim(Request{Action: Show}))
 	ctx, quit := context.WithCancel(t.Context())
 	requests, ended := make(chan Request, 100), make(chan struct{})

@@ -7,6 +7,14 @@ const liveElements = page =>
 // The HTML that each element was made from. Comparing with the element itself would close what the user has expanded.
 const sources = new Map([...liveElements(document)].map(([name, element]) => [name, element.outerHTML]))
 
+// Once a conflict is settled, the next one moves under the pointer, and must not get the second half of a double click.
+const settleTime = 800
+let problemsShownAt = performance.now()
+document.addEventListener('click', event => {
+  const isDecision = event.target instanceof Element && event.target.closest('.alert button')
+  if (isDecision && event.isTrusted && performance.now() - problemsShownAt < settleTime) event.preventDefault()
+})
+
 /** @param {Document} fresh */
 function update(fresh) {
   document.title = fresh.title
@@ -15,6 +23,7 @@ function update(fresh) {
     if (sources.get(name) === element.outerHTML) continue
     sources.set(name, element.outerHTML)
     shown.get(name)?.replaceWith(element)
+    if (name === 'problems') problemsShownAt = performance.now()
   }
 }
 

@@ -4,11 +4,13 @@ package page
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"errors"
 	"html/template"
 	"log"
 	"net/http"
+	"net/url"
 	"strconv"
 	"sync/atomic"
 
@@ -122,16 +124,8 @@ func (p *Pages) redirect(w http.ResponseWriter, r *http.Request, page string, er
 
 func (p *Pages) showLogin(w http.ResponseWriter, r *http.Request) {
 	v := p.begin(r)
-	address := v.Site
-	if address == "" {
-		address = p.app.Server
-	}
-	p.renderLogin(w, v, address)
-}
-
-func (p *Pages) renderLogin(w http.ResponseWriter, v view, address string) {
 	v.Title = v.Lang.T("desktop.login.title")
-	v.Content = address
+	v.Content = cmp.Or(r.FormValue("address"), v.Site, p.app.Server)
 	p.render(w, "login.html", v)
 }
 
@@ -139,9 +133,7 @@ func (p *Pages) beginLogin(w http.ResponseWriter, r *http.Request) {
 	address := r.PostFormValue("address")
 	loginPage, err := p.app.BeginLogin(r.Context(), address)
 	if err != nil {
-		v := view{State: p.app.State()}
-		v.Failure = problemOf(err, v.Lang)
-		p.renderLogin(w, v, address)
+		p.redirect(w, r, "login?"+url.Values{"address": {address}}.Encode(), err)
 		return
 	}
 	http.Redirect(w, r, loginPage, http.StatusSeeOther)

@@ -26,13 +26,6 @@ func IsConflictName(name string) bool {
 	return strings.Contains(name, "conflict") && conflictMarks.MatchString(name)
 }
 
-// IsConflictOf reports whether name is that of a conflict copy that host has made, outside a Git repository's database.
-func IsConflictOf(name, host string) bool {
-	_, rest, isMarked := strings.Cut(conflictMarks.FindString(name), " (conflict ")
-	words := strings.Split(strings.TrimSuffix(rest, ")"), " ") // the date, the host, and perhaps a counter
-	return isMarked && words[1] == host
-}
-
 // UnmarkedName returns name without its conflict mark.
 func UnmarkedName(name string) string { return conflictMarks.ReplaceAllString(name, "") }
 

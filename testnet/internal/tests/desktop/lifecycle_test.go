@@ -174,8 +174,8 @@ func followLifeCycle(u *user, s *screen, os system, shell *exec.Cmd) {
 	if os == linux {
 		u.Type("#address", u.drive.Site)
 	}
-	u.logIn()
-	u.look("setup-"+s.prefix, "All your files take 3")
+	u.logIn(address)
+	u.look("setup-"+s.prefix, "Your files use 3")
 	u.Click(`[type=checkbox][value=Videos]`)
 	u.press("Start syncing")
 	u.waitOnDisk("Projects/plan.txt", "first")

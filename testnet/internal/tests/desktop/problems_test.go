@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/testnet/internal/clustertest"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
@@ -64,10 +65,10 @@ func startLoggedIn(t *testing.T, program string) *process {
 	p.start()
 	t.Cleanup(p.kill)
 	p.Type("#address", "127.0.0.1:1\n")
-	p.look("login", "No Valise server answers at https://127.0.0.1:1.")
+	p.look("login", "Could not reach a Valise server at http://127.0.0.1:1.")
 	p.Run(`document.querySelector('#address').value = ''`)
 	p.Type("#address", " "+p.drive.Site+"/drive ")
-	p.logIn()
+	p.logIn(address)
 	return p
 }
 
@@ -89,6 +90,7 @@ func TestDesktopAppNeedsNoCommands(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, string){
 		"folders": chooseFolders, "conflicts": settleConflicts, "deletions": settleDeletions, "logins": renewLogin,
 		"state": repairFolder, "files": explainStuckFiles, "links": shareFromTheFileManager,
+		"double click": doubleClick, "successor": handOverComputer,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -110,12 +112,14 @@ func chooseFolders(t *testing.T, program string) {
 
 	p.press("Change")
 	p.press("Data & more")
-	p.look("browse", "Your files will be in "+p.folder)
+	p.look("browse", "Your files will be in "+p.folder+" (2).") // a folder with files must be picked itself
+	p.press("Valise")
 	p.press("Choose this folder")
 	p.WaitForText(odd)
 	p.Click("summary")
 	p.Click(`[type=checkbox][value$="/Raw"]`)
 	p.look("setup-with-files", "already contains files")
+	p.Click("[type=checkbox][required]")
 	p.press("Start syncing")
 	p.waitInDrive("old.txt", "old")
 	p.waitOnDisk(odd+"/Final/a", "final")
@@ -149,7 +153,8 @@ func chooseFolders(t *testing.T, program string) {
 
 func settleConflicts(t *testing.T, program string) {
 	p := startSyncing(t, program)
-	p.put("plan (conflict 2027-01-04 colleague).txt", "not for this user to settle")
+	host, _ := os.Hostname()
+	p.put("other (conflict 2027-01-04 "+host+").txt", "made by a colleague whose computer has the same name")
 	conflict := func(mine, theirs string) {
 		p.press("Pause")
 		p.look("paused", "until you resume")
@@ -173,7 +178,7 @@ func settleConflicts(t *testing.T, program string) {
 	p.sh(`rm ./~*`)
 	must.OK(t, p.cluster.Stop(0))
 	p.WaitForText("Offline")
-	p.sh(`for copy in plan*conflict*; do case $copy in *colleague*) ;; *) printf 'mine 3' >"$copy" ;; esac; done`)
+	p.sh(`for copy in plan*conflict*; do printf 'mine 3' >"$copy"; done`)
 	p.press("Keep the other version")
 	p.WaitForText("Nothing was changed")
 	must.OK(t, p.cluster.Restart(p.ctx, 0))
@@ -187,6 +192,53 @@ func settleConflicts(t *testing.T, program string) {
 		}
 	}
 	t.Error("the last edit of the discarded version is not in the trash")
+}
+
+func doubleClick(t *testing.T, program string) {
+	p := startSyncing(t, program)
+	p.press("Pause")
+	for _, name := range []string{"a", "b"} {
+		p.save(name, "mine")
+		p.put(name, "theirs")
+	}
+	p.press("Resume")
+	p.waitInDrive("b", "theirs")
+	p.WaitForText("Two versions of a")
+	p.WaitForText("Two versions of b")
+
+	// The pointer stays in place. Its first click is late enough to count, and its second is on the next page.
+	at := p.Run(`const box = document.querySelector('[value=keep-mine]').getBoundingClientRect(); return [box.x, box.y]`).([]any)
+	move := map[string]any{"type": "pointerMove", "x": int(at[0].(float64)) + 20, "y": int(at[1].(float64)) + 20}
+	pause := func(milliseconds int) any { return map[string]any{"type": "pause", "duration": milliseconds} }
+	down, up := map[string]any{"type": "pointerDown", "button": 0}, map[string]any{"type": "pointerUp", "button": 0}
+	mouse := map[string]any{"type": "pointer", "id": "mouse", "actions": []any{move, pause(1000), down, up, pause(400), down, up, pause(1000)}}
+	p.Do("POST", "/actions", map[string]any{"actions": []any{mouse}}, nil)
+	p.waitInDrive("a", "mine")
+	p.Open(p.page)
+	p.WaitForText("Two versions of b")
+}
+
+// The successor's login neither uploads the leaver's files nor changes them.
+func handOverComputer(t *testing.T, program string) {
+	p := startSyncing(t, program)
+	p.press("Log out")
+	p.save("unsent.txt", "private")
+	const successor = "next@example.org"
+	p.drive = clustertest.DriveClients(t, p.ctx, p.cluster, clustertest.AddUser(t, p.ctx, p.cluster, successor))[0]
+	p.put("own.txt", "own")
+	p.Open(p.drive.Site + "/account")
+	p.LogOut()
+	p.Open(p.page)
+	p.logIn(successor)
+	p.look("other-account", "belongs to another account")
+	for _, label := range []string{"Stop syncing", "Stop syncing", "Start syncing"} {
+		p.press(label)
+	}
+
+	p.waitOnDisk("../Valise (2)/own.txt", "own")
+	p.WaitForText(inSync)
+	p.waitOnDisk("unsent.txt", "private")
+	p.waitInDrive("unsent.txt", "")
 }
 
 func settleDeletions(t *testing.T, program string) {

@@ -88,7 +88,7 @@ func (u *user) press(label string) {
 }
 
 // logIn follows the button on one of the app's pages, as a user who is not logged in to the web app.
-func (u *user) logIn() {
+func (u *user) logIn(address string) {
 	u.t.Helper()
 	u.press("Log in")
 	u.Type("#address", address)
