@@ -32,20 +32,24 @@ func TestItemCodecRoundTrip(t *testing.T) {
 }
 
 // The golden states hold only settled items, which lack the optional fields at the end of a row.
-func TestGoldenRowOfAMissingFile(t *testing.T) {
+func TestGoldenRows(t *testing.T) {
 	t.Parallel()
-	want := syncItem{Disk: reconcile.Disk{
-		MovedOnto: 7,
-		Departure: reconcile.Departure{Kind: reconcile.SetAside, Place: place{Parent: 2, Name: "a"}, At: 1e18},
-		Ambiguous: true,
-	}}
-	text, err := os.ReadFile("testdata/row-3.hex")
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, _ := hex.DecodeString(strings.TrimSpace(string(text)))
-	var got syncItem
-	if err := decodeItem(data, &got); err != nil || got != want {
-		t.Errorf("got %+v, %v; want %+v, which is encoded as %x", got, err, want, encodeItem(&want))
+	for file, want := range map[string]syncItem{
+		"row-3.hex": {Disk: reconcile.Disk{
+			MovedOnto: 7,
+			Departure: reconcile.Departure{Kind: reconcile.SetAside, Place: place{Parent: 2, Name: "a"}, At: 1e18},
+			Ambiguous: true,
+		}},
+		"row-3-substitute.hex": {Drive: reconcile.Drive{RealName: "a:b", FromOutside: true}},
+	} {
+		text, err := os.ReadFile("testdata/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		data, _ := hex.DecodeString(strings.TrimSpace(string(text)))
+		var got syncItem
+		if err := decodeItem(data, &got); err != nil || got != want {
+			t.Errorf("%s: got %+v, %v; want %+v, which is encoded as %x", file, got, err, want, encodeItem(&want))
+		}
 	}
 }
