@@ -58,3 +58,19 @@ func TestFlushWritesTheCountsOfAllAccounts(t *testing.T) {
 		t.Errorf("got %d messages, want %d", got, accounts)
 	}
 }
+
+func TestFlushDoesNotUseUpTheLimit(t *testing.T) {
+	t.Parallel()
+	limiter, stored := newLimiter(t)
+	ann := mailgw.Sender{Account: "ann"}
+	for sent := int64(1); sent <= 20; sent++ {
+		limiter.mailboxes.Config.DailyMessages = int(sent) + 1
+		_, err := limiter.Take(ann, 1)
+		must.OK(t, err)
+		_ = limiter.Flush(ledgertest.ExpireAfter(t, func() bool { return stored() == sent })) // it may not learn of its success
+		if err := limiter.Left(ann, 1); err != nil {
+			t.Fatalf("after %d messages: %v", sent, err)
+		}
+		must.OK(t, limiter.Flush(t.Context()))
+	}
+}

@@ -34,10 +34,10 @@ func dayKey(prefix []byte, day uint32, account string) []byte {
 // flushInterval, so sending needs no quorum. A crash loses the unflushed counts.
 type sendLimiter struct {
 	mailboxes *Mailboxes
-	// batch is the part of unflushed that is being written, and may already be in the ledger. Only Flush uses it.
-	batch sendBatch
 
 	mu sync.Mutex // guards the fields below
+	// batch is the part of unflushed that is being written, and may already be in the ledger. Only Flush changes it.
+	batch sendBatch
 	// unflushed holds the counts that are not in the ledger yet.
 	unflushed map[accountDay]sentCount
 	logged    map[accountDay]bool // a warning about the limit has been logged
@@ -107,6 +107,9 @@ func (l *sendLimiter) check(key accountDay, recipients int) error {
 		stored = sentCount{
 			counterOf(tx, dayKey(sentMessageKeys, key.day, key.account)),
 			counterOf(tx, dayKey(sentRecipientKeys, key.day, key.account)),
+		}
+		if count, isInBatch := l.batch.counts[key]; isInBatch && l.batch.IsApplied(tx) {
+			stored = stored.minus(count) // it is also still in unflushed
 		}
 		return nil
 	})
@@ -186,7 +189,7 @@ func (l *sendLimiter) Flush(ctx context.Context) error {
 	for {
 		isRetry := len(l.batch.counts) > 0
 		if !isRetry {
-			l.batch = l.nextBatch()
+			l.beginBatch()
 		}
 		size := len(l.batch.counts)
 		if size == 0 {
@@ -204,7 +207,7 @@ func (l *sendLimiter) Flush(ctx context.Context) error {
 	}
 }
 
-func (l *sendLimiter) nextBatch() sendBatch {
+func (l *sendLimiter) beginBatch() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	counts := make(map[accountDay]sentCount)
@@ -215,7 +218,7 @@ func (l *sendLimiter) nextBatch() sendBatch {
 			counts[key] = count
 		}
 	}
-	return sendBatch{records.NewBatch(l.mailboxes.Cluster.Identity.ID, "sent"), counts}
+	l.batch = sendBatch{records.NewBatch(l.mailboxes.Cluster.Identity.ID, "sent"), counts}
 }
 
 // writeBatch moves the counts of l.batch from unflushed to the ledger.

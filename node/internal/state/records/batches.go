@@ -26,11 +26,17 @@ func NewBatch(node peer.ID, writer string) Batch {
 // Claim marks the batch as applied by tx. It returns false if an earlier attempt has applied it. If such an attempt is
 // still on its way into the log, the two conflict, so only one takes effect.
 func (b Batch) Claim(tx *replication.Tx) bool {
-	if last, _ := tx.Get(b.key); bytes.Equal(last, b.id) {
+	if b.IsApplied(tx) {
 		return false
 	}
 	tx.Put(b.key, b.id)
 	return true
+}
+
+// IsApplied reports whether tx includes the changes of the batch.
+func (b Batch) IsApplied(tx *replication.Tx) bool {
+	last, _ := tx.Get(b.key)
+	return bytes.Equal(last, b.id)
 }
 
 // ForgetBatches deletes the marks of a node that leaves the cluster.
