@@ -20,6 +20,13 @@ func TestGoldenReceivedEntry(t *testing.T) {
 	}
 }
 
+func TestMarkFromOutsideKeepsItsEncoding(t *testing.T) {
+	t.Parallel()
+	if got := hex.EncodeToString(encode(record{Attributes: Attributes{FromOutside: true}})); !strings.HasSuffix(got, "1820f5") {
+		t.Errorf("encoded entry = %s", got)
+	}
+}
+
 func TestFormerNameAndReceiverKeepTheirEncoding(t *testing.T) {
 	t.Parallel()
 	if got := hex.EncodeToString(encode(record{FormerName: "a", HasReceived: true})); !strings.HasSuffix(got, "10616111f5") {

@@ -90,8 +90,9 @@ export function senderFields() {
   }
   from.onchange = onSenderChange
   onSenderChange()
+  const noSender = !from.value && element('p', { class: 'problem' }, t('drive.compose.error.no_mailbox'))
   return {
-    node: element('div', {}, field(t('drive.compose.from'), from), passwordField),
+    node: element('div', {}, noSender || field(t('drive.compose.from'), from), passwordField),
     needsInput: initialState.senders.length > 1 || !passwordField.hidden,
     value() {
       if (!from.value) throw new Error(t('drive.compose.error.no_mailbox'))
