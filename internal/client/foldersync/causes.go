@@ -34,6 +34,9 @@ const (
 	OverQuota
 	ReadOnly
 	NameClash
+	InvalidName
+	Unreadable
+	Unsupported // a symbolic link, a special file or a mount point
 	Unshared
 	Purged
 	HasLeftover // a folder was deleted in the drive, but contains something that is not synced
@@ -74,9 +77,15 @@ func CauseOf(err error) Cause {
 	return Failed
 }
 
-// causeOfBlock classifies the Reason of a step.
-func causeOfBlock(reason string) Cause {
+// causeOfBlock classifies the Reason of an item's step.
+func causeOfBlock(item syncItem, reason string) Cause {
 	switch {
+	case reason == problemLink || reason == problemSpecial || reason == problemMounted:
+		return Unsupported
+	case strings.HasPrefix(reason, problemUnreadable):
+		return Unreadable
+	case reason == item.Disk.Problem:
+		return InvalidName
 	case reason == reconcile.ReasonUnshared:
 		return Unshared
 	case reason == reconcile.ReasonPurged:

@@ -51,7 +51,7 @@ func (e *engine) copyRules(from, to string) {
 		e.Virtual.rules.Store(&rules)
 	}
 	notice := newNotice(i18n.Key("desktop.notice.exclusion_moved"), "name", from, "path", to)
-	e.report(notice.withHint("Edit " + ignore.FileName + " to change them."))
+	e.report(notice.withRemedy(ChooseFolders, "Edit "+ignore.FileName+" to change them."))
 }
 
 func isWithin(relPath, folder string) bool {
@@ -96,7 +96,8 @@ func (e *engine) dropVacatedRules(ctx context.Context) error {
 
 func (s *scanner) applyRulesAfterMove(folder itemID) {
 	if excluded := s.applyRules(folder); excluded != "" {
-		s.report(newNotice(i18n.Key("desktop.notice.now_excluded"), "name", excluded).withHint(`To sync it, use "valise include".`))
+		notice := newNotice(i18n.Key("desktop.notice.now_excluded"), "name", excluded)
+		s.report(notice.withRemedy(ChooseFolders, `To sync it, use "valise include".`))
 	}
 }
 
@@ -171,7 +172,7 @@ func (e *engine) excludeSyncedTrash() {
 				e.forgetIgnored(item)
 				command := "valise rm drive:" + shelltext.Argument(path.Join(e.marker.Path, item.On[side].Name))
 				notice := newNotice(i18n.Key("desktop.notice.synced_trash"), "name", item.On[side].Name)
-				e.report(notice.withHint(`To delete them, run "` + command + `".`))
+				e.report(notice.withRemedy(OpenDrive, `To delete them, run "`+command+`".`))
 			}
 		}
 	}

@@ -10,10 +10,21 @@ import (
 
 // A Notice tells the user about something that has happened once. Lasting problems are in the Summary instead.
 type Notice struct {
-	Key  i18n.Key
-	Args []any  // as for i18n.Lang.T
-	hint string // the command that reacts to it, which an app does not show
+	Key    i18n.Key
+	Args   []any // as for i18n.Lang.T
+	Remedy Remedy
+	hint   string // the remedy on the command line
 }
+
+// A Remedy is the place in which a user without a terminal can react to a Notice. The zero value means none.
+type Remedy int
+
+// The remedies.
+const (
+	ChooseFolders Remedy = iota + 1
+	OpenTrash
+	OpenDrive
+)
 
 // IsConflict reports whether the notice is about a new entry of Summary.Conflicts.
 func (n Notice) IsConflict() bool { return n.Key == "desktop.notice.conflict" }
@@ -23,7 +34,8 @@ func (n Notice) In(lang i18n.Lang) string { return lang.T(n.Key, n.Args...) }
 
 func newNotice(key i18n.Key, args ...any) Notice { return Notice{Key: key, Args: args} }
 
-func (n Notice) withHint(hint string) Notice {
+func (n Notice) withRemedy(remedy Remedy, hint string) Notice {
+	n.Remedy = remedy
 	n.hint = " " + hint
 	return n
 }

@@ -31,6 +31,7 @@ type Summary struct {
 	Upload, Download Progress
 	Stuck            []Stuck  // at most 100
 	Conflicts        []string // at most 100 conflict copies that this computer has made; see Settle
+	LostRules        string   // the ignore rules that still apply although their file is missing; see RestoreRules
 }
 
 // Stuck describes a file or folder that cannot be synced at present.
@@ -85,6 +86,10 @@ func (e *engine) summarise() {
 			s.Deleted = append(s.Deleted, e.displayPath(id))
 		}
 	}
+	s.LostRules = ""
+	if e.rulesMissing {
+		s.LostRules = string(e.Rules)
+	}
 	s.Stopped, s.Detail = 0, ""
 	if e.offline.length > time.Second { // a brief failure is not worth showing
 		s.Stopped, s.Detail = e.offline.cause, e.offline.reason
@@ -134,7 +139,12 @@ func (e *engine) listStuck() (list []Stuck) {
 		list = append(list, stuck)
 	}
 	slices.SortFunc(list, func(a, b Stuck) int { return cmp.Compare(a.Path, b.Path) })
-	return list
+	for _, id := range e.list(skipped, 0, maxListed) { // no step is planned for these
+		if _, isListed := e.summarising.stuck[id]; !isListed {
+			list = append(list, Stuck{Path: e.displayPath(id), Cause: Unsupported, Detail: e.Get(id).Disk.Problem})
+		}
+	}
+	return list[:min(len(list), maxListed)]
 }
 
 // noteOwnConflict remembers a new conflict copy. Those of other computers are not offered for settling, because only their

@@ -90,6 +90,15 @@ func IgnoreRules(dir string) (ignore.Rules, error) {
 	return ignore.Parse(text)
 }
 
+// RestoreRules creates a missing ignore file from Summary.LostRules.
+func RestoreRules(dir, text string) error {
+	_, name, err := readIgnoreFile(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return writeIgnoreFile(dir, name, []byte(text))
+	}
+	return err
+}
+
 // writeIgnoreFile is atomic. The engine must never read an incomplete file, because it would upload ignored files.
 func writeIgnoreFile(dir, name string, text []byte) error {
 	temporary := filepath.Join(dir, metaDirName, fmt.Sprint("ignore.new.", os.Getpid())) // the engine and a command may both write

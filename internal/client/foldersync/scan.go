@@ -22,6 +22,8 @@ const (
 	problemLink    = "it is a symbolic link"
 	problemSpecial = "it is a pipe, socket or device"
 	problemMounted = "another file system is mounted there"
+
+	problemUnreadable = "it cannot be read: " // followed by the error
 )
 
 // A scanner maintains the local tree, the record of what is on the disk. It scans the directory entries that the file
@@ -255,7 +257,7 @@ func (s *scanner) scanFolder(id itemID, names map[string]bool) bool {
 	s.change(id, func(item *syncItem) {
 		item.Disk.Problem = ""
 		if err != nil {
-			item.Disk.Problem = "it cannot be read: " + errorReason(err)
+			item.Disk.Problem = problemUnreadable + errorReason(err)
 			// Poll the parent (or the root itself), to notice when the folder becomes readable.
 			parent := s.Get(cmp.Or(item.On[local].Parent, id))
 			s.polled[parent.Disk.Identity] = true
@@ -445,7 +447,7 @@ func (s *scanner) scanSubfolder(parent scanDir, existing syncItem, where place, 
 func problemOf(info localfs.Info, err error, folder localfs.Info) string {
 	switch {
 	case err != nil:
-		return "it cannot be read: " + errorReason(err)
+		return problemUnreadable + errorReason(err)
 	case info.Mode&fs.ModeSymlink != 0:
 		return problemLink
 	case info.Mode&fs.ModeIrregular != 0:

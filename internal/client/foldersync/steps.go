@@ -132,10 +132,10 @@ func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 	}
 	item := e.Get(step.Item)
 	if step.Reason != "" && item.Drive.Shared {
-		e.noteStuck(item.ID, causeOfBlock(step.Reason), step.Reason)
+		e.noteStuck(item.ID, causeOfBlock(item, step.Reason), step.Reason)
 		e.notifyOnce(item.ID, e.displayPath(item.ID)+": "+step.Reason+".")
 	} else if step.Reason != "" {
-		e.reportStuck(item.ID, causeOfBlock(step.Reason), step.Reason)
+		e.reportStuck(item.ID, causeOfBlock(item, step.Reason), step.Reason)
 	}
 	if step.Kind == reconcile.Wait && e.isMovedOntoRefused(item) {
 		e.undoRefused(item.ID)
@@ -215,7 +215,7 @@ func (e *engine) applyStateStep(step reconcile.Step, item syncItem) {
 		e.reportOnce(reconcile.Root, newNotice(i18n.Key("desktop.notice.excluded_copy")))
 	case step.Kind == reconcile.KeepAll && step.Side == remote && undeletable:
 		notice := newNotice(i18n.Key("desktop.notice.undeletable"), "name", e.displayPath(item.ID))
-		e.report(notice.withHint("To stop syncing it, add it to " + ignore.FileName + "."))
+		e.report(notice.withRemedy(ChooseFolders, "To stop syncing it, add it to "+ignore.FileName+"."))
 	case step.Kind == reconcile.Keep && step.Side == local && !item.Folder:
 		e.report(newNotice(i18n.Key("desktop.notice.kept_edited"), "name", e.displayPath(item.ID)))
 	case step.Kind == reconcile.Split && item.Folder:
@@ -243,7 +243,7 @@ func (e *engine) reportLeftShared(item syncItem) {
 		if ancestor.Drive.Shared {
 			notice := newNotice(i18n.Key("desktop.notice.left_shared"),
 				"name", e.path(remote, item.ID), "folder", e.displayPath(ancestor.ID))
-			e.report(notice.withHint(`To restore it there, run "valise rewind" on that folder.`))
+			e.report(notice.withRemedy(OpenTrash, `To restore it there, run "valise rewind" on that folder.`))
 			return
 		}
 	}

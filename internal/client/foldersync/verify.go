@@ -184,7 +184,8 @@ func (e *engine) recordVerdict(item syncItem, t *transfer) {
 		// The local content is no new work, so it counts as synced, and the drive's state wins.
 		item.Synced.Content = item.On[local].Content
 		if !item.Has(remote) {
-			e.reportOnce(reconcile.Root, newNotice(i18n.Key("desktop.notice.removed_too")).withHint(`"valise trash" lists the deleted ones.`))
+			notice := newNotice(i18n.Key("desktop.notice.removed_too"))
+			e.reportOnce(reconcile.Root, notice.withRemedy(OpenTrash, `"valise trash" lists the deleted ones.`))
 		}
 	case !item.Has(remote): // upload it as a new file
 		item.Synced = reconcile.State{}

@@ -48,13 +48,14 @@ type App struct {
 	notices  []Notice
 	requests map[shareKind][]string // paths that wait for others from the same selection
 	uploads  int                    // running requests from the file manager
+	authors  map[savedFile]string
 	survey   *survey
 	tidy     *time.Timer
 }
 
 // New starts syncing the user's folders. Call Run next.
 func New(c Config) *App {
-	a := &App{Config: c, version: 1, changed: make(chan struct{}), requests: map[shareKind][]string{}}
+	a := &App{Config: c, version: 1, changed: make(chan struct{}), requests: map[shareKind][]string{}, authors: map[savedFile]string{}}
 	a.ctx, a.stop = context.WithCancel(context.Background())
 	a.cache = readCache(c.CacheDir)
 	a.tidy = time.AfterFunc(tidyDelay, debug.FreeOSMemory)

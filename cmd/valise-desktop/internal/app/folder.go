@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -23,6 +24,8 @@ type folder struct {
 	app     *App
 	dir     string
 	summary foldersync.Summary // guarded by app.mu
+
+	isStarting atomic.Bool // the engine has reported nothing yet, and may not answer requests
 
 	control sync.Mutex // serialises starting and stopping
 	halt    func()     // stops the engine, and waits for it; nil once the folder is no longer synced
@@ -91,6 +94,7 @@ func (f *folder) whileStopped(action func() (resume bool, err error)) error {
 		return err
 	}
 
+	f.isStarting.Store(true)
 	f.app.update(func() { f.summary = foldersync.Summary{} })
 	ctx, cancel := context.WithCancel(f.app.ctx)
 	ended := make(chan struct{})
@@ -128,6 +132,7 @@ func (f *folder) run(ctx context.Context) {
 
 // Summarised implements foldersync.Observer. It notifies the user of each new problem once.
 func (f *folder) Summarised(now foldersync.Summary) {
+	f.isStarting.Store(false)
 	a := f.app
 	a.mu.Lock()
 	before := f.summary
@@ -144,6 +149,9 @@ func (f *folder) Summarised(now foldersync.Summary) {
 	if now.Stopped == foldersync.LoggedOut && before.Stopped != now.Stopped && s.IsLoggedIn {
 		a.spawn(a.loadLogin) // "valise login" may have replaced the token
 	}
+	if now.LostRules != "" && before.LostRules == "" {
+		a.spawn(func() { f.restoreRules(now.LostRules) })
+	}
 	if now.Deletions > 0 && before.Deletions == 0 {
 		a.Notify(s.Lang.T("desktop.deletions.notification", "count", now.Deletions))
 	}
@@ -153,6 +161,14 @@ func (f *folder) Summarised(now foldersync.Summary) {
 			told = append(told, stuck)
 			a.Notify(s.Lang.T("desktop.stuck.notification", "name", stuck.Path, "cause", ExplainCause(stuck.Cause, s.Lang)))
 		}
+	}
+}
+
+// restoreRules brings back the file that holds the choice of folders. Windows shows it, so users delete it by accident.
+func (f *folder) restoreRules(text string) {
+	const saveTime = 2 * time.Second // an editor may be replacing the file
+	if lifecycle.Sleep(f.app.ctx, saveTime) {
+		f.app.Report(foldersync.RestoreRules(f.dir, text))
 	}
 }
 
@@ -170,7 +186,7 @@ func (f *folder) Noticed(n foldersync.Notice) {
 	if text := n.In(f.app.State().Lang); n.IsConflict() { // the page shows it until it is settled
 		f.app.Notify(text)
 	} else {
-		f.app.announce(Notice{Text: text})
+		f.app.announce(Notice{Text: text, Remedy: n.Remedy, Dir: f.dir})
 	}
 }
 

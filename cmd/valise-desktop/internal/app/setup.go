@@ -73,6 +73,15 @@ func CheckLocation(dir string) (Location, error) {
 // Those that it does not name stay as they are.
 type Selection map[string]bool
 
+func (s Selection) omitsParentOf(relPath string) bool {
+	for parent := path.Dir(relPath); parent != "."; parent = path.Dir(parent) {
+		if isWanted, isNamed := s[parent]; isNamed && !isWanted {
+			return true
+		}
+	}
+	return false
+}
+
 // StartSyncing syncs a directory with the whole drive.
 func (a *App) StartSyncing(ctx context.Context, dir string, wanted Selection) error {
 	location, err := CheckLocation(dir)
@@ -117,13 +126,11 @@ func (a *App) applySelection(ctx context.Context, dir string, wanted Selection, 
 	}
 	var excluded, included []string
 	for _, relPath := range slices.Sorted(maps.Keys(wanted)) {
-		isParentWanted, hasParent := wanted[path.Dir(relPath)]
-		isExcluded := rules.Match(path.Dir(relPath), path.Base(relPath), true /* folder */)
 		switch {
-		case !filepath.IsLocal(relPath) || hasParent && !isParentWanted:
-		case !wanted[relPath] && !isExcluded:
+		case !filepath.IsLocal(relPath) || wanted.omitsParentOf(relPath):
+		case !wanted[relPath] && !isExcluded(rules, relPath):
 			excluded = append(excluded, relPath)
-		case wanted[relPath] && isExcluded && canInclude:
+		case wanted[relPath] && isExcluded(rules, relPath) && canInclude:
 			included = append(included, relPath)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -81,6 +82,7 @@ func (a *App) shareSelection(paths []string, share func(*driveapi.Client, []stri
 		a.Notify(a.State().Lang.T("desktop.share.uploading", "count", len(paths), "name", filepath.Base(paths[0])))
 	})
 	defer slow.Stop()
+	a.awaitStart()
 	var ids []string
 	for _, path := range paths {
 		id, err := locateOrUpload(a.ctx, client, path)
@@ -91,6 +93,14 @@ func (a *App) shareSelection(paths []string, share func(*driveapi.Client, []stri
 	}
 	slow.Stop()
 	return share(client, ids)
+}
+
+// awaitStart waits for the folders, in case the request has started the app. A synced file would otherwise be copied.
+func (a *App) awaitStart() {
+	for _, f := range a.allFolders() {
+		for f.isStarting.Load() && slices.Contains(a.allFolders(), f) && lifecycle.Sleep(a.ctx, 50*time.Millisecond) {
+		}
+	}
 }
 
 func locateOrUpload(ctx context.Context, client *driveapi.Client, path string) (id string, err error) {

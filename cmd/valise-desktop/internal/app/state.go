@@ -40,6 +40,8 @@ type Notice struct {
 	Text   string
 	Detail string // optional: an error in English, or a link
 	At     time.Time
+	Remedy foldersync.Remedy
+	Dir    string // the synced folder, if the notice is about one
 }
 
 // State returns the current state.
@@ -89,8 +91,11 @@ func (f Folder) Condition() Condition {
 	return InSync
 }
 
-// needsUser is false for a file that is synced once the user has finished working with it.
-func needsUser(s foldersync.Stuck) bool { return s.Cause != foldersync.InUse }
+// needsUser is false for a file that is synced once the user has finished working with it, and for an entry that has no
+// content of its own.
+func needsUser(s foldersync.Stuck) bool {
+	return s.Cause != foldersync.InUse && s.Cause != foldersync.Unsupported
+}
 
 // Condition returns the condition of all folders together.
 func (s State) Condition() (worst Condition) {

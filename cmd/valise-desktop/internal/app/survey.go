@@ -5,11 +5,13 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
+	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/i18n"
@@ -24,7 +26,7 @@ const (
 	maxSubfolders    = 200             // of one folder; the smaller ones are not offered
 )
 
-// A DriveFolder is a folder in one of the drive's top two levels.
+// A DriveFolder is a folder in one of the drive's top two levels, or a deeper one that is excluded.
 type DriveFolder struct {
 	Path       string // as on this computer, slash-separated
 	Size       int64  // so far
@@ -32,8 +34,8 @@ type DriveFolder struct {
 	Subfolders []DriveFolder
 }
 
-// Name returns the last element of the path.
-func (f DriveFolder) Name() string { return path.Base(f.Path) }
+// Name returns the path without its top-level folder, unless that is all of it.
+func (f DriveFolder) Name() string { return f.Path[strings.IndexByte(f.Path, '/')+1:] }
 
 // HasExclusions reports whether a subfolder is not wanted.
 func (f DriveFolder) HasExclusions() bool {
@@ -49,6 +51,7 @@ type Overview struct {
 
 type survey struct {
 	root            string // the drive ID
+	rules           ignore.Rules
 	client          *driveapi.Client
 	ctx             context.Context
 	cancel          context.CancelFunc
@@ -59,11 +62,10 @@ type survey struct {
 	err   error
 }
 
-// A surveyJob is a folder to list. Its files count towards the given paths.
+// A surveyJob is a folder to list.
 type surveyJob struct {
-	id    string
-	paths []string
-	depth int
+	id, path string
+	totals   []string // the paths towards which its files count
 }
 
 // Survey returns the subfolders of the drive folder with which dir is or would be synced.
@@ -76,7 +78,7 @@ func (a *App) Survey(ctx context.Context, dir string) (Overview, error) {
 	if err != nil {
 		return Overview{}, err
 	}
-	s := a.startSurvey(client, foldersync.DriveFolderOf(dir))
+	s := a.startSurvey(client, foldersync.DriveFolderOf(dir), rules)
 	select {
 	case <-s.started:
 	case <-ctx.Done():
@@ -91,9 +93,13 @@ func (a *App) Survey(ctx context.Context, dir string) (Overview, error) {
 	}
 	children := map[string][]DriveFolder{}
 	for _, relPath := range slices.SortedFunc(maps.Keys(s.sizes), filename.Compare) {
-		if parent := path.Dir(relPath); relPath != "." {
-			isWanted := !rules.Match(parent, path.Base(relPath), true /* folder */)
-			children[parent] = append(children[parent], DriveFolder{Path: relPath, Size: s.sizes[relPath], IsWanted: isWanted})
+		top, _, isSubfolder := strings.Cut(relPath, "/")
+		if !isSubfolder {
+			top = "."
+		}
+		if relPath != "." {
+			isWanted := !isExcluded(rules, relPath)
+			children[top] = append(children[top], DriveFolder{Path: relPath, Size: s.sizes[relPath], IsWanted: isWanted})
 		}
 	}
 	overview := Overview{Folders: children["."], Size: s.sizes["."], IsComplete: isClosed(s.isDone)}
@@ -101,6 +107,11 @@ func (a *App) Survey(ctx context.Context, dir string) (Overview, error) {
 		overview.Folders[i].Subfolders = largest(children[f.Path])
 	}
 	return overview, nil
+}
+
+// isExcluded reports whether a rule matches a folder itself.
+func isExcluded(rules ignore.Rules, relPath string) bool {
+	return rules.Match(path.Dir(relPath), path.Base(relPath), true /* folder */)
 }
 
 // largest keeps the order of the folders, and all that are excluded.
@@ -127,7 +138,7 @@ func isClosed(c chan struct{}) bool {
 }
 
 // startSurvey returns the current survey of a drive folder, or a new one.
-func (a *App) startSurvey(client *driveapi.Client, root string) *survey {
+func (a *App) startSurvey(client *driveapi.Client, root string, rules ignore.Rules) *survey {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s := a.survey; s != nil {
@@ -136,7 +147,10 @@ func (a *App) startSurvey(client *driveapi.Client, root string) *survey {
 		}
 		s.cancel()
 	}
-	s := &survey{root: root, client: client, started: make(chan struct{}), isDone: make(chan struct{}), sizes: map[string]int64{}}
+	s := &survey{
+		root: root, rules: rules, client: client,
+		started: make(chan struct{}), isDone: make(chan struct{}), sizes: map[string]int64{},
+	}
 	s.ctx, s.cancel = context.WithCancel(a.ctx)
 	a.survey = s
 	if a.ctx.Err() == nil {
@@ -165,7 +179,7 @@ func (a *App) endSurvey() {
 
 // run lists the drive level by level, and calls onProgress after each folder.
 func (s *survey) run(onProgress func()) {
-	jobs := s.list(surveyJob{id: s.root, paths: []string{"."}})
+	jobs := s.list(surveyJob{id: s.root, path: ".", totals: []string{"."}})
 	start := sync.OnceFunc(func() { close(s.started) })
 	defer time.AfterFunc(subfolderTimeout, start).Stop()
 
@@ -193,7 +207,6 @@ func (s *survey) run(onProgress func()) {
 
 // list adds up the files in a folder, and returns its subfolders.
 func (s *survey) list(job surveyJob) (subfolders []surveyJob) {
-	const offeredLevels = 2
 	for entry, err := range s.client.List(s.ctx, job.id) {
 		s.mu.Lock()
 		switch {
@@ -201,15 +214,16 @@ func (s *survey) list(job surveyJob) (subfolders []surveyJob) {
 			s.err = err
 		case err != nil:
 		case entry.Folder:
-			subfolder := surveyJob{id: entry.ID, paths: job.paths, depth: job.depth + 1}
-			if job.depth < offeredLevels {
-				relPath := path.Join(job.paths[job.depth], localfs.SystemNameRules().Substitute(entry.Name))
-				subfolder.paths = append(slices.Clone(job.paths), relPath)
+			relPath := path.Join(job.path, localfs.SystemNameRules().Substitute(entry.Name))
+			subfolder := surveyJob{id: entry.ID, path: relPath, totals: job.totals}
+			// An exclusion follows its folder to any depth, and the user must be able to end it there.
+			if strings.Count(relPath, "/") < 2 || s.rules.Mention(relPath) && isExcluded(s.rules, relPath) {
+				subfolder.totals = append(slices.Clone(job.totals), relPath)
 				s.sizes[relPath] = 0
 			}
 			subfolders = append(subfolders, subfolder)
 		default:
-			for _, relPath := range job.paths {
+			for _, relPath := range job.totals {
 				s.sizes[relPath] += entry.Size
 			}
 		}

@@ -3,6 +3,7 @@ package page
 import (
 	"errors"
 	"net/http"
+	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -25,7 +26,8 @@ type folderView struct {
 
 type conflictView struct {
 	Mine, Theirs fileView
-	CanChoose    bool // both are files
+	CanChoose    bool   // both are files
+	Author       string // of the other version, if it is known
 }
 
 type fileView struct {
@@ -57,6 +59,22 @@ func (v view) When(t time.Time) string { return v.Lang.TimeIn(t, time.Local) }
 // Base returns the last element of a path.
 func (view) Base(name string) string { return filepath.Base(name) }
 
+// A link is a button that leads to another page.
+type link struct{ Label, URL string }
+
+// RemedyFor returns the page on which the user can react to a notice, or nil.
+func (v view) RemedyFor(n app.Notice) *link {
+	switch n.Remedy {
+	case foldersync.ChooseFolders:
+		return &link{v.Lang.T("desktop.folders.title"), "folders?" + url.Values{"dir": {n.Dir}}.Encode()}
+	case foldersync.OpenTrash:
+		return &link{v.Lang.T("desktop.recent.trash"), v.Site + "/drive/trash"}
+	case foldersync.OpenDrive:
+		return &link{v.Lang.T("desktop.open_web"), v.Site + "/drive"}
+	}
+	return nil
+}
+
 // Remaining formats the bytes that have yet to be transferred.
 func (v view) Remaining(p foldersync.Progress) string {
 	size := v.Lang.Size(p.Total - p.Done)
@@ -79,7 +97,7 @@ func (p *Pages) showStatus(w http.ResponseWriter, r *http.Request) {
 
 	var folders []folderView
 	for _, f := range v.Folders {
-		folders = append(folders, viewOfFolder(f, v.Lang))
+		folders = append(folders, p.viewOfFolder(f, v.Lang))
 	}
 	v.Title = v.Headline()
 	v.IsLive = true
@@ -87,7 +105,7 @@ func (p *Pages) showStatus(w http.ResponseWriter, r *http.Request) {
 	p.render(w, "status.html", v)
 }
 
-func viewOfFolder(f app.Folder, lang i18n.Lang) folderView {
+func (p *Pages) viewOfFolder(f app.Folder, lang i18n.Lang) folderView {
 	v := folderView{Folder: f, Lang: lang}
 	if f.Stopped != 0 && f.Stopped != foldersync.LoggedOut { // the page has one section for that
 		v.Problem = &problem{Lang: lang, Text: app.ExplainCause(f.Stopped, lang), Detail: f.Detail}
@@ -96,6 +114,9 @@ func viewOfFolder(f app.Folder, lang i18n.Lang) folderView {
 		c := conflictView{Mine: viewOfFile(f.Dir, conflictCopy)}
 		c.Theirs = viewOfFile(f.Dir, filepath.ToSlash(foldersync.OriginalOf(conflictCopy)))
 		c.CanChoose = c.Mine.IsFile && c.Theirs.IsFile
+		if c.CanChoose {
+			c.Author = p.app.AuthorOf(filepath.Join(f.Dir, c.Theirs.Path), c.Theirs.Size, c.Theirs.Modified)
+		}
 		if !c.Mine.Modified.IsZero() { // otherwise it has just been settled
 			v.Conflicts = append(v.Conflicts, c)
 		}

@@ -270,10 +270,10 @@ func (p planner) coveredByAncestor(item Item, side Side) bool {
 	return false
 }
 
-// A permanently deleted file has no versions left to verify against. To upload it would undo the deletion, and to
-// remove it could destroy the only copy of newer content, so the user decides.
 // Some of the reasons for which a step waits, or their beginnings.
 const (
+	// A permanently deleted file has no versions left to verify against. To upload it would undo the deletion, and to
+	// remove it could destroy the only copy of newer content, so the user decides.
 	ReasonPurged    = "it was permanently deleted in the drive, and this copy may be newer: delete it, or rename it to upload it"
 	ReasonUnshared  = "it is no longer shared with you; files that were not uploaded stay here until you move them to another folder"
 	ReasonNameClash = "the drive treats its name and "

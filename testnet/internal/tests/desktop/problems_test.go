@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
@@ -90,7 +91,8 @@ func TestDesktopAppNeedsNoCommands(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, string){
 		"folders": chooseFolders, "conflicts": settleConflicts, "deletions": settleDeletions, "logins": renewLogin,
 		"state": repairFolder, "files": explainStuckFiles, "links": shareFromTheFileManager,
-		"double click": doubleClick, "successor": handOverComputer,
+		"double click": doubleClick, "successor": handOverComputer, "exclusions": keepExclusionsInReach,
+		"cold start": copyLinkWithoutRunningApp,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -151,6 +153,52 @@ func chooseFolders(t *testing.T, program string) {
 	p.look("offline-french", "Le serveur est injoignable")
 }
 
+func keepExclusionsInReach(t *testing.T, program string) {
+	p := startLoggedIn(t, program)
+	made := must.Value[api.BatchResult](t)(p.drive.BatchUpdate(p.ctx, api.DriveStep{Make: "Videos/Raw"}, api.DriveStep{Make: "Archive"}))
+	p.put("Videos/Raw/a", "raw")
+	p.put("Videos/b", "final")
+	p.Open(p.page)
+	p.Click("summary")
+	p.Click(`[type=checkbox][value="Videos/Raw"]`)
+	p.press("Start syncing")
+	p.waitOnDisk("Videos/b", "final")
+	p.WaitForText(inSync)
+
+	_, err := p.drive.BatchUpdate(p.ctx, api.DriveStep{Move: made.Entries[0].Parent, In: made.Entries[1].ID})
+	must.OK(t, err)
+	p.waitOnDisk("Archive/Videos/b", "final")
+	p.look("notice", "also apply to its new path")
+	rules := must.Value[[]byte](t)(os.ReadFile(p.folder + "/.valiseignore"))
+	p.sh("rm .valiseignore")
+	p.waitOnDisk(".valiseignore", string(rules))
+
+	p.Click(`[data-live=notices] a`)
+	p.look("folders-deep", "Videos/Raw")
+	p.Click(`[type=checkbox][value="Archive/Videos/Raw"]`)
+	p.press("Save")
+	p.waitOnDisk("Archive/Videos/Raw/a", "raw")
+}
+
+// The command starts the app, whose folder is still locked by a process that is ending.
+func copyLinkWithoutRunningApp(t *testing.T, program string) {
+	p := startSyncing(t, program)
+	p.kill()
+	state := must.Value[*os.File](t)(os.Open(p.folder + "/.valise/state"))
+	must.OK(t, syscall.Flock(int(state.Fd()), syscall.LOCK_EX))
+	p.cmd = p.command("--copy-link", p.folder+"/plan.txt")
+	must.OK(t, p.cmd.Start())
+	time.Sleep(900 * time.Millisecond) // the app waits a second for the lock
+	state.Close()
+
+	p.Open(p.nextOpened())
+	link, _ := p.Run(`return document.querySelector('[data-live=notices] .detail').innerText`).(string)
+	p.put("plan.txt", "second")
+	if got := clustertest.Get(t, p.ctx, p.cluster, 0, link, nil); string(got.Body) != "second" {
+		t.Errorf("the link serves %q, so it is to a copy", got.Body)
+	}
+}
+
 func settleConflicts(t *testing.T, program string) {
 	p := startSyncing(t, program)
 	host, _ := os.Hostname()
@@ -165,6 +213,7 @@ func settleConflicts(t *testing.T, program string) {
 	}
 
 	conflict("mine 1", "theirs 1")
+	p.WaitForText("The other version " + address + ",")
 	p.press("Keep both")
 	p.waitInDrive("plan (2).txt", "mine 1")
 	p.WaitForText(inSync)
@@ -323,15 +372,19 @@ func explainStuckFiles(t *testing.T, program string) {
 	must.OK(t, err)
 	p.save("large", strings.Repeat("x", 2e6))
 	p.save("PLAN.txt", "clash")
+	p.save("scan\u202e.txt", "its name has a direction mark")
+	p.sh("ln -s /etc shortcut")
 	p.WaitForText("differs only in case")
+	p.WaitForText("invisible character")
 	p.look("stuck", "not enough storage")
 	p.WaitForText("Needs your attention")
 	p.Download(`button[name=path]`)
 	if got := p.nextOpened(); got != p.folder {
 		t.Errorf("opened %q", got)
 	}
-	p.sh("rm large; mv PLAN.txt other.txt")
+	p.sh("rm large; mv PLAN.txt other.txt; mv scan* scan.txt")
 	p.WaitForText(inSync)
+	p.WaitForText("Symbolic links")
 }
 
 func shareFromTheFileManager(t *testing.T, program string) {
