@@ -325,6 +325,7 @@ func (n *Node) wireDrives(c Config) {
 		// Deletion receipts list the backups that may still contain the deleted file.
 		Backups: backups.MayContain,
 	}
+	n.folders.Feed.PlaceFolders = n.folders.Members.PlaceFolders
 	resumable.DestinationOf = n.folders.DestinationOf
 }
 

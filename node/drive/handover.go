@@ -15,8 +15,8 @@ import (
 // HandOver performs up to limit steps of a handover, and reports whether more may remain. Each step moves one tree
 // entry or file version, and scans at most a dozen keys.
 func HandOver(tx Tx, h drivetree.Handover, limit int, actor drivetree.Actor) (more bool, err error) {
-	// Sharing a folder must not evade a legal hold.
-	if hold, held := tx.Get(holdKey(h.From)); held && !hasKey(tx, holdKey(h.To)) {
+	// Sharing a folder must not evade a legal hold. A nested folder is covered by that of its parent.
+	if hold, held := tx.Get(holdKey(h.From)); held && !hasKey(tx, holdKey(h.To)) && !h.IsNested(tx) {
 		tx.Put(holdKey(h.To), hold)
 	}
 
@@ -45,8 +45,22 @@ func HandOver(tx Tx, h drivetree.Handover, limit int, actor drivetree.Actor) (mo
 		if err := h.Move(tx, entry, actor); err != nil {
 			return false, err
 		}
+		if entry.Shared != "" {
+			moveUsageOutwards(tx, entry.Shared)
+		}
 	}
 	return true, nil
+}
+
+// moveUsageOutwards charges the outermost folder for a shared folder that has become nested.
+func moveUsageOutwards(tx Tx, drive authz.AccountID) {
+	if _, isNested := drivetree.Nested(tx, drive); !isNested {
+		return
+	}
+	if usage, isCharged := tx.Get(SpaceKey(drive)); isCharged {
+		tx.Delete(SpaceKey(drive))
+		AddSpace(tx, drive, decodeCounter(usage))
+	}
 }
 
 // handOverVersion moves one version of a file to the shared folder, and returns its number. It picks the oldest version
@@ -92,7 +106,7 @@ func transferVersion(tx Tx, h drivetree.Handover, id authz.FileID, f fileRecord,
 
 	// Deleting the version removes it from the old drive's index of similar content. It is saved again below.
 	deleteVersion(tx, string(h.From), id, v)
-	if record.By == "" && !h.Merge { // an empty author means the owner, which is about to change
+	if record.By == "" && !h.Merge && !h.IsNested(tx) { // an empty author means the owner, which is about to change
 		record.By = string(h.From)
 	}
 	record.Samples = nil // these hashes for finding similar content are valid only within one drive

@@ -129,14 +129,14 @@ func InheritedHolds(tx authz.Reader, origin authz.AccountID) ([]Hold, error) {
 }
 
 // Held reports whether permanent deletion is blocked in a drive, for any of these reasons:
-//   - The drive is under a legal hold. Use LoadHold to check for this alone.
+//   - The drive, or a shared folder around it, is under a legal hold. Use LoadHold to check for this alone.
 //   - The cluster was restored from a backup, and has not yet recovered the holds that were placed since.
 //   - Files are being moved between the drive and a shared folder.
 func Held(tx authz.Reader, drive authz.AccountID) bool { return CheckNotHeld(tx, drive) != nil }
 
 // CheckNotHeld returns ErrHeld with the reason if a drive is Held.
 func CheckNotHeld(tx authz.Reader, drive authz.AccountID) error {
-	if hasKey(tx, holdKey(drive)) {
+	if slices.ContainsFunc(drivetree.Enclosing(tx, drive), func(id authz.AccountID) bool { return hasKey(tx, holdKey(id)) }) {
 		return errhint.Add(fmt.Errorf("%w by a legal hold", ErrHeld),
 			"files cannot be permanently deleted until an operator releases the hold")
 	}

@@ -223,7 +223,7 @@ func DropPieces(tx Tx, id authz.FileID, limit int) (orphans []cid.Cid, more bool
 // EndIncoming closes a cancelled or completed upload, and refunds the quota of its pieces. Nothing can be appended
 // afterwards. To clean up, call DropPieces and then DropIncoming.
 func EndIncoming(tx Tx, upload Incoming) {
-	tx.Add(SpaceKey(upload.Owner), -upload.Held)
+	AddSpace(tx, upload.Owner, -upload.Held)
 	if upload.Link != (authz.GrantID{}) {
 		authz.CountUploadedBytes(tx, upload.Link, -upload.Held)
 	}

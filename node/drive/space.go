@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -26,9 +27,14 @@ type Tx interface {
 // SpaceKey returns the key of an account's usage counter, so that callers can enforce a quota on it.
 func SpaceKey(account authz.AccountID) []byte { return append(slices.Clone(spaceKeys), account...) }
 
+// AddSpace adds to the usage of a drive. A nested folder has the usage of the outermost one.
+func AddSpace(tx Tx, drive authz.AccountID, bytes int64) {
+	tx.Add(SpaceKey(drivetree.Outermost(tx, drive)), bytes)
+}
+
 // Space returns how many bytes an account stores.
 func Space(tx authz.Reader, account authz.AccountID) int64 {
-	v, _ := tx.Get(SpaceKey(account))
+	v, _ := tx.Get(SpaceKey(drivetree.Outermost(tx, account)))
 	return decodeCounter(v)
 }
 
@@ -56,7 +62,7 @@ func charge(tx Tx, account authz.AccountID, root cid.Cid, size int64) {
 		return
 	}
 	tx.Put(chargedKey(account, root), binary.BigEndian.AppendUint64(nil, uint64(size)))
-	tx.Add(SpaceKey(account), size)
+	AddSpace(tx, account, size)
 }
 
 // refund subtracts a blob from the account's usage.
@@ -66,7 +72,7 @@ func refund(tx Tx, account authz.AccountID, root cid.Cid) {
 		return // stored by a release without usage accounting
 	}
 	tx.Delete(chargedKey(account, root))
-	tx.Add(SpaceKey(account), -decodeCounter(v))
+	AddSpace(tx, account, -decodeCounter(v))
 }
 
 // A Miscount is a blob that an account has but is not charged for, or the reverse. Releases without usage accounting

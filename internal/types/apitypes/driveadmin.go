@@ -61,6 +61,9 @@ type SharedStatus struct {
 	Stored  int64      `json:"stored"`          // bytes
 	Quota   int64      `json:"quota,omitempty"` // bytes; absent: unlimited
 	Left    *time.Time `json:"left,omitempty"`  // when the last member left; the folder is deleted 30 days later
+
+	Inside     string `json:"inside,omitempty"`     // id of the enclosing shared folder, whose Stored includes this one
+	Restricted bool   `json:"restricted,omitempty"` // it does not have the members of Inside
 }
 
 // SharedFoldersResponse lists all shared folders of the organisation.

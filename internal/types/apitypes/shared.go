@@ -19,6 +19,10 @@ type MySharedFolder struct {
 	New    bool   `json:"new,omitempty"`   // the member has not marked the folder as seen yet
 	Stored int64  `json:"stored"`          // bytes, with versions and trash
 	Quota  int64  `json:"quota,omitempty"` // bytes; absent: unlimited
+
+	Nested     bool `json:"nested,omitempty"`     // it is inside another shared folder, whose usage and quota are given
+	Restricted bool `json:"restricted,omitempty"` // it is nested, and has only its own members
+	Inherited  bool `json:"inherited,omitempty"`  // the caller has access as a member of the folder above
 }
 
 // FolderLinks lists the links to a shared folder's contents, newest first.
@@ -43,9 +47,11 @@ type GroupNames struct {
 // ShareFolderRequest creates a shared folder.
 type ShareFolderRequest struct {
 	Name string `json:"name,omitempty"`
-	// instead of Name: id of a private folder to convert, keeping ids, versions and links
+	// instead of Name: id of a folder that the caller owns or manages; it keeps its ids, versions and links
 	Folder  string         `json:"folder,omitempty"`
 	Members []FolderMember `json:"members,omitempty"` // in addition to the caller, who becomes a manager
+	// for a folder inside a shared one: whether it has only its own members, among them the caller; absent: unchanged
+	Restricted *bool `json:"restricted,omitempty"`
 }
 
 // A FolderMember is a user or group with access to a shared folder.
@@ -68,6 +74,10 @@ type FolderMembers struct {
 	Remaining []RemainingAccess `json:"remaining,omitempty"`
 	// RemainingFiles, after a user was removed from a folder, has the paths of its files that are still shared with them.
 	RemainingFiles []string `json:"remaining_files,omitempty"`
+
+	Nested     bool           `json:"nested,omitempty"`     // the folder is inside another shared folder
+	Restricted bool           `json:"restricted,omitempty"` // it is nested, and has only Members
+	Inherited  []FolderMember `json:"inherited,omitempty"`  // the members of the folders above it, unless it is restricted
 }
 
 // RemainingAccess is one source of access to a shared folder that a change did not affect.
@@ -77,6 +87,8 @@ type RemainingAccess struct {
 	Address string `json:"address"`         // the user; or the name of a changed group, meaning some of its members
 	May     string `json:"may"`             // read, write or manage
 	Group   string `json:"group,omitempty"` // the group that gives the access; absent: it was given to the user directly
+
+	Inherited bool `json:"inherited,omitempty"` // instead, it comes from the folder above
 }
 
 // ShareFolderResponse is a folder that was shared.

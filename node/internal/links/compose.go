@@ -73,7 +73,7 @@ func fileSummary(tx authz.Reader, account authz.AccountID, id authz.FileID) (Fil
 		return FileSummary{}, err
 	}
 	f := FileSummary{Name: folder.Name}
-	for e, err := range drivetree.Walk(tx, folder.Drive, folder.ID) {
+	for e, err := range drivetree.WalkOpen(tx, folder.Drive, folder.ID) {
 		if err != nil {
 			return f, err
 		}

@@ -51,6 +51,9 @@ func (c *Call) WarnOfRemainingAccess(remaining []api.RemainingAccess) {
 		if r.Group != "" {
 			source = fmt.Sprintf("through the group %q", r.Group)
 		}
+		if r.Inherited {
+			source = "as a member of the folder above"
+		}
 		permission := r.May
 		fmt.Fprintf(c.Stderr, "Warning: %s %s access to %q %s.\n", subject, permission, r.Name, source)
 	}

@@ -95,4 +95,5 @@ type options struct {
 	deleteVersion uint
 	writers       string // of a shared folder
 	readers       string // of a shared folder
+	restricted    *bool  // likewise
 }

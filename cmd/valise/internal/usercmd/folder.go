@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path"
+	"strconv"
 	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
@@ -25,13 +27,29 @@ own drives, and all of them see the same contents, including older versions.
 You become the folder's manager, which lets you change its members. Its files count
 towards the folder's quota instead of yours, and stay in the folder if you leave.
 Your existing links keep working, and serve the changes that members make. Links to
-the folders above it no longer include it.`,
+the folders above it no longer include it. Shared folders inside it keep their own
+members, and are restricted to them.
+
+A subfolder of a shared folder has the members of the folder above it. A manager can
+add people to it, who then see only that subfolder, or use --restrict, which hides it
+from everyone but its own members. Its quota stays that of the outermost folder.`,
 	Examples: `
 # Bob and the group Sales can edit, and Carl can view
-valise folder share --with bob@example.org,Sales --read carl@example.org Projects`,
+valise folder share --with bob@example.org,Sales --read carl@example.org Projects
+
+# Only you and Dana can see this subfolder
+valise folder share --restrict --with dana@example.org Projects/Salaries
+
+# All members of Projects can see it again
+valise folder share --restrict=false Projects/Salaries`,
 	Flags: func(c *call) {
 		c.Flags.Func("with", "email `ADDRESSES` or groups that can read and write, separated by commas", cli.JoinedFlag(&c.opt.writers))
 		c.Flags.Func("read", "email `ADDRESSES` or groups that can only read, separated by commas", cli.JoinedFlag(&c.opt.readers))
+		c.Flags.BoolFunc("restrict", "hide a subfolder of a shared folder from everyone but its own members", func(text string) error {
+			restricted, err := strconv.ParseBool(text)
+			c.opt.restricted = &restricted
+			return err
+		})
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {
@@ -43,7 +61,7 @@ valise folder share --with bob@example.org,Sales --read carl@example.org Project
 			return err
 		}
 
-		r := api.ShareFolderRequest{Name: strings.TrimPrefix(c.Flags.Arg(0), driveapi.PathPrefix)}
+		r := api.ShareFolderRequest{Name: strings.TrimPrefix(c.Flags.Arg(0), driveapi.PathPrefix), Restricted: c.opt.restricted}
 		writers := parseMembers(c.opt.writers, "write")
 		readers := parseMembers(c.opt.readers, "read")
 		for _, reader := range readers {
@@ -57,7 +75,14 @@ valise folder share --with bob@example.org,Sales --read carl@example.org Project
 
 		// Share the folder if it exists. Otherwise the server creates one with that name.
 		var warnings []string
-		if existing, err := client.Find(ctx, r.Name); err == nil {
+		existing, err := client.Find(ctx, r.Name)
+		if parent, name := path.Split(strings.Trim(r.Name, "/")); parent != "" && driveapi.Status(err) == http.StatusNotFound {
+			existing, err = makeSubfolder(ctx, client, parent, name)
+			if err != nil {
+				return err
+			}
+		}
+		if err == nil {
 			r.Name = ""
 			r.Folder = existing.ID
 			warnings = c.sideEffects(ctx, client, apitypes.AccessAction{ID: existing.ID, Share: true})
@@ -79,6 +104,18 @@ valise folder share --with bob@example.org,Sales --read carl@example.org Project
 	},
 }
 
+func makeSubfolder(ctx context.Context, client *driveapi.Client, parent, name string) (api.DriveEntry, error) {
+	folder, err := client.Find(ctx, parent)
+	if err != nil {
+		return folder, err
+	}
+	made, err := client.BatchUpdate(ctx, api.DriveStep{Make: name, In: folder.ID})
+	if err != nil {
+		return folder, err
+	}
+	return made.Entries[0], nil
+}
+
 var folderMembersCommand = command{
 	Name: "folder members", Args: "PATH [ADDRESS PERMISSION]", PathArgs: 1,
 	Short: "list or change the members of a shared folder",
@@ -91,8 +128,8 @@ PERMISSION, it adds or changes a member. PERMISSION is one of:
   manage   also change the members, manage links, and delete permanently
   none     remove the member; any member can remove themselves
 
-If a group still gives the member more access, the command prints a warning that
-names the group.
+If a group or the folder above still gives the member more access, the command prints
+a warning.
 
 A folder without members is deleted after 30 days, or later if your organisation
 keeps deleted files longer. On a terminal, the command asks before it removes the
@@ -141,7 +178,7 @@ valise folder members Projects carl@example.org none`,
 		c.warn(warnings)
 		// Remaining describes access that the member still has despite the change, such as through a group.
 		c.WarnOfRemainingAccess(resp.Remaining)
-		if removing {
+		if removing && !resp.Nested { // a subfolder is kept
 			c.warnOfDeletion(ctx, client, folder, resp)
 		}
 		if c.JSON {
@@ -155,6 +192,13 @@ valise folder members Projects carl@example.org none`,
 			fmt.Fprintln(c.Stderr,
 				"Links that this member sent keep serving the versions that were sent. "+
 					`Use "valise folder links" to list or revoke them.`)
+		}
+		if resp.Restricted {
+			fmt.Fprintln(c.Stderr, "This folder is restricted to these members.")
+		}
+		for _, m := range resp.Inherited {
+			m.May += " (from the folder above)"
+			resp.Members = append(resp.Members, m)
 		}
 		return c.printMembers(resp.Members)
 	},
@@ -181,7 +225,7 @@ func (c *call) confirmLastMember(ctx context.Context, client *driveapi.Client, f
 	}
 	var resp api.FolderMembers
 	list := driveapi.Request{Method: http.MethodGet, Path: "shared/" + folder.ID + "/members"}
-	if err := client.Call(ctx, list, nil, &resp); err != nil || len(resp.Members) != 1 {
+	if err := client.Call(ctx, list, nil, &resp); err != nil || len(resp.Members) != 1 || resp.Nested {
 		return err
 	}
 
@@ -237,7 +281,14 @@ valise folder list`,
 				marker = "  (new)"
 				_ = client.MarkSeen(ctx, f.ID) // on failure, it is just shown as new again
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s/%s\n", f.May, cli.FormatUsage(f.Stored, f.Quota), f.Path, marker)
+			usage := cli.FormatUsage(f.Stored, f.Quota)
+			if f.Nested {
+				usage = "-" // it is included in the outermost folder's
+			}
+			if f.Restricted {
+				marker += "  (restricted)"
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s/%s\n", f.May, usage, f.Path, marker)
 		}
 		return t.Flush()
 	},

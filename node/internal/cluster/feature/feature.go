@@ -35,6 +35,7 @@ const (
 
 	AccessRequests Feature = "0.5.0" // has no form for them, and drops a request about an expired link
 	LDAPDisputes   Feature = "0.5.0" // adopts or deactivates an account that was declared local
+	NestedFolders  Feature = "0.5.0" // shows restricted folders in their parent, and ignores inherited members
 	Replacements   Feature = "0.5.0" // does not lead from the URL of a replaced file to the right one
 	SendAs         Feature = "0.5.0" // refuses to send a queued copy from an address that its account lacks
 )

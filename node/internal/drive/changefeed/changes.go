@@ -50,8 +50,15 @@ func (f *Feed) Changes(ctx context.Context, r apitypes.ChangesRequest) (result a
 
 	mayWait := r.Since != "" && r.Wait != 0
 	mayCombine := mayWait && !r.Fresh
+	hasPlaced := false
 	for {
-		result, wait, err := f.pollChanges(ctx, r, pollOptions{caughtUp: caughtUp, mayWait: mayWait, mayCombine: mayCombine})
+		options := pollOptions{caughtUp: caughtUp, mayWait: mayWait, mayCombine: mayCombine, hasPlaced: hasPlaced}
+		result, wait, err := f.pollChanges(ctx, r, options)
+		hasPlaced = errors.Is(err, errMisplaced)
+		if hasPlaced {
+			f.PlaceFolders(ctx, r.By.Account)
+			continue
+		}
 		if errors.Is(err, errCursorAhead) {
 			caughtUp = f.Cluster.CatchUp(ctx) == nil
 			if !caughtUp {
@@ -79,7 +86,11 @@ func (f *Feed) Changes(ctx context.Context, r apitypes.ChangesRequest) (result a
 type pollOptions struct {
 	caughtUp, mayWait bool
 	mayCombine        bool // changes in a drive with a burst may wait for its next notification
+	hasPlaced         bool // PlaceFolders has just been tried
 }
+
+// errMisplaced makes a subfolder reappear in the response that takes its parent away, so that clients keep its files.
+var errMisplaced = errkind.Errorf(errkind.Unavailable, "a shared folder has yet to be placed")
 
 type subscription struct {
 	wake <-chan struct{}
@@ -95,6 +106,9 @@ func (f *Feed) pollChanges(
 	}
 	seen := f.notifier.Sequence() // before the snapshot, so that no change is missed
 	err = f.viewFeed(func(tx feedTx) error {
+		if !o.hasPlaced && tx.hasMisplacedFolders(r.By.Account) {
+			return errMisplaced
+		}
 		drives := tx.drivesOf(r.By.Account)
 		var postponed []authz.AccountID
 		if o.mayCombine {
@@ -259,15 +273,44 @@ func apiChange(c drivetree.Change) apitypes.DriveChange {
 
 // feedChange converts a change for a client that follows the feed.
 func feedChange(v driveview.View, c drivetree.Change) (result apitypes.DriveChange, visible bool, err error) {
+	useParentDrive(v, &c)
 	visible, err = applyScope(v, &c)
 	if err != nil || !visible {
 		return result, false, err
 	}
 	result = apiChange(c)
+	if !v.Sees(c.Entry) {
+		return hiddenChange(v, c)
+	}
 	if e, err := v.EntryWithPath(c.Entry); err == nil { // otherwise its folder is gone by now
 		result.DriveEntry = e
 	}
 	return result, true, nil
+}
+
+// useParentDrive corrects the drive of a nested folder's entry that was announced in the account's own feed.
+func useParentDrive(v driveview.View, c *drivetree.Change) {
+	if c.Shared == "" {
+		return
+	}
+	if folder, isNested := drivetree.Nested(v.Tx, c.Shared); isNested && folder.Entry == c.ID {
+		c.Drive = folder.Parent
+	}
+}
+
+// hiddenChange converts the change of a nested folder that the account does not see now. A client must still learn that the
+// folder was shared, and that it is gone. It would otherwise try to upload its unsent files into a new one.
+func hiddenChange(v driveview.View, c drivetree.Change) (result apitypes.DriveChange, visible bool, err error) {
+	if _, err := v.MountPoint(c.Shared); err == nil { // the account has an entry of its own
+		return result, false, nil
+	}
+	if !c.Restricted {
+		return apiChange(c), true, nil
+	}
+	result.DriveEntry = apitypes.DriveEntry{ID: string(c.Shared), Folder: true, Shared: true}
+	result.What = drivetree.Gone.String()
+	result.At = c.By.At
+	return result, c.OnlyAccess, nil
 }
 
 // historyChange converts a change for the history. The history may predate the caller's access token, so it shows only
@@ -276,6 +319,9 @@ func feedChange(v driveview.View, c drivetree.Change) (result apitypes.DriveChan
 // Folders are shown even after their permanent deletion, because other entries may have been moved out of them. A view
 // with a scope gets neither such folders nor any location outside the scope.
 func historyChange(v driveview.View, c drivetree.Change) (result apitypes.DriveChange, visible bool, err error) {
+	if c.OnlyAccess && c.Drive == v.Account || c.Folder && c.Drive != v.Account && v.IsOutOfReach(c.Resource().ID) {
+		return result, false, nil
+	}
 	if !c.Folder || v.Scope != "" {
 		_, err = v.Find(c.ID)
 	}

@@ -23,6 +23,8 @@ type Feed struct {
 	Uploads   RunningUploads
 	// RestoredAt identifies the last restore from a backup, or returns nil.
 	RestoredAt func(*replication.Tx) []byte
+	// PlaceFolders corrects drivetree.MisplacedFolders.
+	PlaceFolders func(context.Context, authz.AccountID)
 
 	notifier      notifier.Notifier
 	cache         atomic.Pointer[feedCache]

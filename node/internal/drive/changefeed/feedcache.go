@@ -97,6 +97,12 @@ func (tx feedTx) drivesOf(account authz.AccountID) []authz.AccountID {
 	return drives
 }
 
+func (tx feedTx) hasMisplacedFolders(account authz.AccountID) bool {
+	type key authz.AccountID
+	found, _ := cached(tx, key(account), func() (bool, error) { return len(drivetree.MisplacedFolders(tx.Tx, account)) > 0, nil })
+	return found
+}
+
 func (tx feedTx) cursorAt(at drivetree.Position) Cursor {
 	c, _ := cached(tx, at, func() (Cursor, error) { return tx.feed.cursorAt(tx.Tx, at), nil })
 	return c

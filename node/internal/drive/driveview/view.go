@@ -130,13 +130,21 @@ func (v View) parentOf(e drivetree.Entry) (drivetree.Entry, error) {
 	return parent, err
 }
 
-// MountPoint returns the entry for a shared folder in the account's own drive.
+// MountPoint returns the entry under which the account sees a shared folder: in its own drive, or in that folder's parent.
 func (v View) MountPoint(shared authz.AccountID) (drivetree.Entry, error) {
-	member, err := drivetree.MemberOf(v.Tx, shared, v.Account)
-	if err != nil {
-		return drivetree.Entry{}, err
+	return drivetree.MountPoint(v.Tx, shared, v.Account)
+}
+
+// Sees reports whether the account sees an entry of one of its drives. Only a nested folder can be hidden.
+func (v View) Sees(e drivetree.Entry) bool { return drivetree.IsShownTo(v.Tx, e, v.Account) }
+
+// IsOutOfReach reports whether a file or folder is now in a drive that the account cannot open.
+func (v View) IsOutOfReach(id authz.FileID) bool {
+	if e, err := drivetree.FindAny(v.Tx, id); err == nil {
+		return v.WithRight(e).Right == NoRight
 	}
-	return drivetree.Find(v.Tx, v.Account, member.Entry)
+	_, err := drivetree.LoadShared(v.Tx, authz.AccountID(id))
+	return err == nil && drivetree.RightOf(v.Tx, v.Account, authz.AccountID(id)) == NoRight
 }
 
 // FindUnscoped is like find, but ignores the token's scope. It fails during a handover, that is, while the entry's
@@ -163,16 +171,18 @@ func (v View) ByID(id authz.FileID) (Entry, error) {
 		return Entry{}, err
 	}
 
-	if m, err := drivetree.MemberOf(v.Tx, authz.AccountID(id), v.Account); err == nil {
-		e, err := drivetree.Find(v.Tx, v.Account, m.Entry)
-		return Entry{e, m.May}, err
+	if e, err := v.MountPoint(authz.AccountID(id)); !errors.Is(err, drivetree.ErrNotFound) {
+		return v.WithRight(e), err
 	}
 
 	e, err = drivetree.FindAny(v.Tx, id)
 	if err != nil {
 		return Entry{}, err
 	}
-	entry := Entry{e, drivetree.RightOf(v.Tx, v.Account, e.Drive)}
+	if !v.Sees(e) {
+		return Entry{}, fmt.Errorf("%s: %w", id, drivetree.ErrNotFound)
+	}
+	entry := v.WithRight(e)
 	if entry.Right == NoRight {
 		return v.sharedFileByID(id)
 	}
@@ -223,6 +233,9 @@ func (v View) Child(parent Entry, name string) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
+	if !v.Sees(e) {
+		return Entry{}, drivetree.ErrNotFound
+	}
 	return v.WithRight(e), drivetree.CheckNotInHandover(v.Tx, v.Account, e)
 }
 
@@ -232,7 +245,18 @@ func (v View) Children(parent Entry, after string) iter.Seq2[drivetree.Entry, er
 		return v.SharedFiles(after)
 	}
 	drive, folder := parent.ChildLocation()
-	return drivetree.List(v.Tx, drive, folder, after)
+	return v.Filter(drivetree.List(v.Tx, drive, folder, after))
+}
+
+// Filter omits the entries that the account does not see.
+func (v View) Filter(entries iter.Seq2[drivetree.Entry, error]) iter.Seq2[drivetree.Entry, error] {
+	return func(yield func(drivetree.Entry, error) bool) {
+		for e, err := range entries {
+			if (err != nil || v.Sees(e)) && !yield(e, err) {
+				return
+			}
+		}
+	}
 }
 
 // APIEntry converts an entry to its API form, without a path.
@@ -289,6 +313,9 @@ func (v View) EntryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
 		return v.DescribeSharedFile(e), nil
 	}
 
+	if !v.Sees(e) { // in case the calling code did not check
+		return apitypes.DriveEntry{}, fmt.Errorf("%s: %w", e.ID, drivetree.ErrNotFound)
+	}
 	result := APIEntry(e)
 	var err error
 	result.Path, err = drivetree.Path(v.Tx, e)
@@ -299,10 +326,13 @@ func (v View) EntryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
 	// For an entry in a shared folder, prepend the path at which the account has mounted that folder.
 	if e.Drive != v.Account {
 		result.Drive = string(e.Drive)
-		mount, err := v.MountPoint(e.Drive)
+	}
+	for drive := e.Drive; drive != v.Account; {
+		mount, err := v.MountPoint(drive)
 		if err != nil {
 			return result, err
 		}
+		drive = mount.Drive
 		mountPath, err := drivetree.Path(v.Tx, mount)
 		result.Path = path.Join(mountPath, result.Path)
 		if err != nil {
@@ -329,7 +359,7 @@ func (v View) EntryWithPath(e drivetree.Entry) (apitypes.DriveEntry, error) {
 
 // Drives returns the account's own drive, followed by those of its shared folders.
 func (v View) Drives() []authz.AccountID {
-	return append([]authz.AccountID{v.Account}, drivetree.SharedWith(v.Tx, v.Account)...)
+	return append([]authz.AccountID{v.Account}, drivetree.VisibleFolders(v.Tx, v.Account)...)
 }
 
 // ErrNotManager means that an operation needs a manager of the shared folder.

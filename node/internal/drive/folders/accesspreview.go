@@ -269,7 +269,7 @@ func (p *preview) rewind(folder authz.FileID, at time.Time) error {
 // share previews only the start of the handover, because the entries inside keep their own links and members.
 func (p *preview) share(folder drivetree.Entry) error {
 	tx := p.after
-	err := membership.BeginHandover(tx.Tx, tx.caller, folder.ID, drivetree.SharedWith(tx, tx.caller.Account), tx.newID, tx.Now)
+	err := tx.folders.Members.BeginHandover(tx.Tx, tx.caller, folder.ID, drivetree.SharedWith(tx, tx.caller.Account), tx.newID, tx.Now)
 	if err != nil {
 		return err
 	}

@@ -135,15 +135,16 @@ func (tx *Tx) omittedInside(e drivetree.Entry) (_ []audience.Omission, complete 
 	return omissions, complete, err
 }
 
-// subtree returns top and up to limit of its descendants in the same drive, breadth-first. It includes all mount points,
-// even beyond the limit.
+// subtree returns top and up to limit of its descendants, breadth-first. Of shared folders, it enters only those that count
+// as part of their parent. It includes all mount points, even beyond the limit.
 func (v view) subtree(top drivetree.Entry, limit int) (entries []drivetree.Entry, complete bool, err error) {
 	entries = []drivetree.Entry{top}
 	for i := 0; i < len(entries); i++ {
-		if !entries[i].Folder || entries[i].Shared != "" {
+		if !entries[i].Folder || entries[i].Shared != "" && !drivetree.IsOpenSubfolder(v.Tx, entries[i]) {
 			continue
 		}
-		for e, err := range drivetree.List(v.Tx, top.Drive, entries[i].ID, "") {
+		folder := entries[i].Resource()
+		for e, err := range v.Filter(drivetree.List(v.Tx, folder.Drive, folder.ID, "")) {
 			if err != nil {
 				return nil, false, err
 			}
@@ -158,13 +159,12 @@ func (v view) subtree(top drivetree.Entry, limit int) (entries []drivetree.Entry
 }
 
 func (v view) mountPointsBelow(folder drivetree.Entry) (mounts []drivetree.Entry, err error) {
-	for _, shared := range drivetree.SharedWith(v.Tx, v.Account) {
+	for _, shared := range drivetree.VisibleFolders(v.Tx, v.Account) {
 		mount, err := v.MountPoint(shared)
 		if err != nil {
 			return nil, err
 		}
-		ancestors := drivetree.Resource{Drive: mount.Drive, ID: mount.ID}.Ancestors(v.Tx)
-		if slices.Contains(ancestors, folder.Resource()) {
+		if slices.Contains(v.foldersAbove(shared), folder.Resource()) {
 			mounts = append(mounts, mount)
 		}
 	}

@@ -151,6 +151,12 @@ func applyStep(
 		return drivetree.Entry{}, err
 	}
 
+	if s.Delete != "" || s.Move != "" && s.In != "" && s.In != string(target.Parent) {
+		if err := checkNestedWithin(tx, v.Account, target.Entry, drivetree.Write); err != nil {
+			return drivetree.Entry{}, err
+		}
+	}
+
 	switch {
 	case s.Delete != "":
 		return drive.Trash(tx, target.Drive, target.ID, actor)
@@ -184,8 +190,11 @@ func checkStep(v view, s apitypes.DriveStep, target driveview.Entry) error {
 	if s.Touch != "" {
 		return v.RequireEditor(target)
 	}
-	if target.Shared != "" {
+	if target.Shared != "" && target.Drive == v.Account {
 		return nil // every member may move their own entry for a shared folder
+	}
+	if target.Shared != "" { // this also changes the folder above
+		target.Right = min(target.Right, drivetree.RightOf(v.Tx, v.Account, target.Drive))
 	}
 	return target.Require(drivetree.Write)
 }
@@ -314,6 +323,11 @@ func (f *Folders) checkUnchanged(tx *replication.Tx, v view, steps []apitypes.Dr
 
 		if target.Parent == driveview.SharedWithMeID {
 			return driveview.ErrNotOwner
+		}
+
+		// The changes inside a nested folder are in another feed.
+		if nested, err := nestedWithin(tx, target.Entry); err != nil || len(nested) > 0 {
+			return cmp.Or(err, errContainsShared)
 		}
 
 		changes, _, err := drivetree.Changes(tx, target.Drive, since.Position(), 0, budget)

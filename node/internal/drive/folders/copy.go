@@ -257,7 +257,7 @@ func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree
 }
 
 // checkMove checks that the destination is in another drive, and that the caller may write to both drives.
-func (c *copyJob) checkMove(tx authz.Reader, source driveview.Entry) error {
+func (c *copyJob) checkMove(tx *replication.Tx, source driveview.Entry) error {
 	_, destDrive, err := findWritable(tx, c.caller, c.In)
 	if err != nil {
 		return err
@@ -266,7 +266,10 @@ func (c *copyJob) checkMove(tx authz.Reader, source driveview.Entry) error {
 		return errhint.As(errors.New("to move an entry within one drive, use a move step of POST /api/v1/drive"),
 			apitypes.ErrInvalidLocation)
 	}
-	return source.Require(drivetree.Write)
+	if err := source.Require(drivetree.Write); err != nil {
+		return err
+	}
+	return checkNestedWithin(tx, c.caller.Account, source.Entry, drivetree.Write)
 }
 
 // copy copies one entry, unless an earlier attempt already did.

@@ -86,7 +86,9 @@ func (c *copyCheck) checkEntry(e drivetree.Entry, dest destination, name string,
 	var existing *drivetree.Entry
 	if dest.folder != "" && !replacing {
 		child, err := drivetree.Child(c.view.Tx, dest.drive, dest.folder, name)
-		if err == nil {
+		if err == nil && !c.view.Sees(child) {
+			return fmt.Errorf("%q: %w", name, drivetree.ErrNameTaken)
+		} else if err == nil {
 			existing = &child
 		} else if !errors.Is(err, drivetree.ErrNotFound) {
 			return err

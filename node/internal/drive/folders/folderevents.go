@@ -23,7 +23,8 @@ const (
 func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, id string) (result apitypes.FolderEvents, err error) {
 	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
 		result.Events = []apitypes.FolderEvent{}
-		folder, err := viewOf(tx, caller).FindLive(authz.FileID(id))
+		v := viewOf(tx, caller)
+		folder, err := v.FindLive(authz.FileID(id))
 		if err != nil || !folder.Folder {
 			return err
 		}
@@ -35,7 +36,8 @@ func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, i
 			if err != nil || scanned > maxEventScan || len(result.Events) == maxFolderEvents {
 				return err
 			}
-			if event, ok := inside.eventOf(c); ok {
+			event, ok := inside.eventOf(c)
+			if ok && !c.OnlyAccess && (driveID == caller.Account || !v.IsOutOfReach(c.Resource().ID)) {
 				result.Events = append(result.Events, event)
 			}
 		}

@@ -60,7 +60,7 @@ func (tx *Tx) Search(words string) iter.Seq2[Item, error] {
 		for _, drive := range tx.view.Drives() {
 			for e, err := range tx.folders.names.Search(tx, tx.Index(), drive, q) {
 				visible := false
-				if err == nil && drivetree.CheckNotInHandover(tx, tx.caller.Account, e) == nil {
+				if err == nil && tx.view.Sees(e) && drivetree.CheckNotInHandover(tx, tx.caller.Account, e) == nil {
 					visible, err = tx.view.InScope(e)
 				}
 				if (err != nil || visible) && !yield(tx.itemOf(tx.view.WithRight(e)), err) {
@@ -80,7 +80,7 @@ func (tx *Tx) SharedItems() (items []Item, err error) {
 	for _, e := range append(linked, files...) {
 		ids = append(ids, driveview.APIEntry(e).ID)
 	}
-	for _, drive := range drivetree.SharedWith(tx, tx.caller.Account) {
+	for _, drive := range drivetree.VisibleFolders(tx, tx.caller.Account) {
 		ids = append(ids, string(drive))
 	}
 

@@ -72,7 +72,7 @@ func (f *Folders) Look(ctx context.Context, r apitypes.LookupRequest) (result ap
 			return fillPage(&result, r, v.trash(drive, r.After), v.EntryWithPath)
 		}
 		return v.fillFolderPage(&result, r, folder, func(after string) iter.Seq2[drivetree.Entry, error] {
-			list := drivetree.List(tx, drive, folder, after)
+			list := v.Filter(drivetree.List(tx, drive, folder, after))
 			if !r.Outsiders {
 				return list
 			}
@@ -104,7 +104,7 @@ func (v view) permanentlyDeleted(id authz.FileID) bool {
 // trash yields the entries in a drive's trash that are within the view.
 func (v view) trash(drive authz.AccountID, after string) iter.Seq2[drivetree.Entry, error] {
 	return func(yield func(drivetree.Entry, error) bool) {
-		for e, err := range drivetree.List(v.Tx, drive, drivetree.Trash, after) {
+		for e, err := range v.Filter(drivetree.List(v.Tx, drive, drivetree.Trash, after)) {
 			inside := false
 			if err == nil {
 				inside, err = v.InScope(e)

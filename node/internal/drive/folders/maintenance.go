@@ -288,6 +288,9 @@ func checkAbandoned(tx *replication.Tx, id authz.AccountID, now time.Time) error
 	if folder.AbandonedAt.IsZero() || age <= retention || drive.Held(tx, id) {
 		return errNotAbandoned
 	}
+	if drivetree.HasNested(tx, id) { // those may have members; "valise check" lists the folder
+		return errNotAbandoned
+	}
 	return nil
 }
 

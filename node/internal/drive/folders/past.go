@@ -26,6 +26,7 @@ import (
 // past. Its scope, if set, is the one folder to which the caller's token is restricted.
 type pastView struct {
 	view
+	ledger *replication.Tx
 	at     time.Time
 	index  uint64                                  // the last log entry that the transaction includes
 	drives map[authz.AccountID]drivetree.PastState // the cache of driveState
@@ -56,7 +57,7 @@ func (v view) at(tx *replication.Tx, at, now time.Time) (*pastView, error) {
 		return nil, fmt.Errorf("%w: the organisation's files were restored from a backup on %s",
 			errPastUnavailable, restoredAt.Format(time.RFC3339))
 	}
-	return &pastView{view: v, at: at, index: tx.Index(), drives: map[authz.AccountID]drivetree.PastState{}}, nil
+	return &pastView{view: v, ledger: tx, at: at, index: tx.Index(), drives: map[authz.AccountID]drivetree.PastState{}}, nil
 }
 
 // driveState returns the past state of a drive, and caches it.
@@ -64,7 +65,11 @@ func (pv *pastView) driveState(drive authz.AccountID) (state drivetree.PastState
 	if cached, ok := pv.drives[drive]; ok {
 		return cached, nil
 	}
-	if s, err := drivetree.LoadShared(pv.Tx, drive); err == nil && pv.at.Before(timeline.Load(pv.Tx).Actual(s.Created, time.Now())) {
+	s, err := drivetree.LoadShared(pv.Tx, drive)
+	if outer, err := drivetree.LoadShared(pv.Tx, drivetree.Outermost(pv.Tx, drive)); err == nil && outer.Created.Before(s.Created) {
+		s = outer // the folder was a part of that one before
+	}
+	if err == nil && pv.at.Before(timeline.Load(pv.Tx).Actual(s.Created, time.Now())) {
 		return state, fmt.Errorf("%w: the folder was shared on %s; use its files' version history instead",
 			errPastUnavailable, s.Created.Format(time.RFC3339))
 	}
@@ -146,7 +151,7 @@ func (pv *pastView) list(entry driveview.Entry, after string) iter.Seq2[drivetre
 			yield(drivetree.Entry{}, err)
 			return
 		}
-		for e, err := range past.List(folder, after) {
+		for e, err := range pv.Filter(past.List(folder, after)) {
 			if err == nil && pv.Scope != "" {
 				if _, err := pv.view.Find(e.ID); err != nil {
 					continue // it has since been moved out of the token's folder

@@ -123,10 +123,17 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 			moved := current.Parent != e.Parent
 			modified := !bytes.Equal(current.Root, e.Root) // Root is the hash of the content
 			renamed := current.Name != e.Name
+			isNested := e.Shared != "" && e.Drive != pv.Account
+			if isNested && pv.WithRight(e).Right < drivetree.Write {
+				continue
+			}
+			if moved && checkNestedWithin(pv.ledger, pv.Account, current, drivetree.Write) != nil && current.Parent != drivetree.Trash {
+				e.Parent, moved = current.Parent, false // it stays with the folders that the account may not move
+			}
 			if moved || modified || (renamed && !pv.nameTakenByNewEntry(e)) {
 				changed = append(changed, e)
 			}
-			if e.Folder && e.Shared == "" {
+			if e.Folder && (e.Shared == "" || isNested) {
 				queue = append(queue, driveview.Entry{Entry: e})
 			}
 		}

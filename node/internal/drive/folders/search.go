@@ -197,7 +197,7 @@ type searchCollector struct {
 
 // add appends e to the result if the caller may see it, and reports whether the search should continue.
 func (c searchCollector) add(e drivetree.Entry) (more bool, err error) {
-	if inside, err := c.view.InScope(e); err != nil || !inside {
+	if inside, err := c.view.InScope(e); err != nil || !inside || !c.view.Sees(e) {
 		return true, err
 	}
 	if drivetree.CheckNotInHandover(c.view.Tx, c.view.Account, e) != nil {
@@ -218,11 +218,12 @@ func (c searchCollector) add(e drivetree.Entry) (more bool, err error) {
 func (v view) sharedWith(addressOrGroup string) (drives []authz.AccountID, err error) {
 	matches := v.memberFilter(addressOrGroup)
 	for _, drive := range v.Drives()[1:] { // the first drive is the account's own
-		grantees, err := drivetree.Grantees(v.Tx, drive)
-		if err != nil {
+		grantees, ownErr := drivetree.Grantees(v.Tx, drive)
+		inherited, err := drivetree.InheritedGrantees(v.Tx, drive)
+		if err := errors.Join(ownErr, err); err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(grantees, matches) {
+		if slices.ContainsFunc(append(grantees, inherited...), matches) {
 			drives = append(drives, drive)
 		}
 	}

@@ -1,8 +1,10 @@
 package folders
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"time"
 
@@ -32,6 +34,31 @@ func requireManager(tx authz.Reader, caller authtypes.Caller, folder string) err
 	return entry.Require(drivetree.Manage)
 }
 
+// addLinksInto adds the active links to a shared folder, its entries, and the nested folders that count as part of it.
+func addLinksInto(ctx context.Context, tx *replication.Tx, found *[]folderLink, id authz.AccountID, now time.Time) error {
+	for e, err := range drivetree.AllEntries(tx, id) {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		if err := addActiveLinks(tx, found, e, now); err != nil {
+			return err
+		}
+		if !drivetree.IsOpenSubfolder(tx, e) {
+			continue
+		}
+		var inner []folderLink
+		subfolder, pathErr := drivetree.Path(tx, e)
+		if err := cmp.Or(pathErr, addLinksInto(ctx, tx, &inner, e.Shared, now)); err != nil {
+			return err
+		}
+		for _, l := range inner {
+			l.path = path.Join(subfolder, l.path)
+			*found = append(*found, l)
+		}
+	}
+	return addActiveLinks(tx, found, drivetree.Entry{ID: drivetree.SharedTop(id)}, now)
+}
+
 // FolderLinks lists all members' active links into a shared folder, newest first, without their recipients.
 func (f *Folders) FolderLinks(
 	ctx context.Context, caller authtypes.Caller, folder string,
@@ -43,19 +70,7 @@ func (f *Folders) FolderLinks(
 		if _, err := driveview.FindShared(tx, caller, folder); err != nil {
 			return err
 		}
-		for e, err := range drivetree.AllEntries(tx, id) {
-			if err != nil {
-				return err
-			}
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			if err := addActiveLinks(tx, &found, e, now); err != nil {
-				return err
-			}
-		}
-		folderItself := drivetree.Entry{ID: drivetree.SharedTop(id)}
-		return addActiveLinks(tx, &found, folderItself, now)
+		return addLinksInto(ctx, tx, &found, id, now)
 	})
 
 	slices.SortStableFunc(found, func(a, b folderLink) int { return linkstate.NewestFirst(a.grant, b.grant) })
@@ -121,7 +136,11 @@ func (f *Folders) EndFolderLink(
 		}
 
 		for _, file := range g.Files {
-			if _, err := drivetree.Find(tx, authz.AccountID(folder), file.File); err != nil && string(file.File) != folder {
+			owner := authz.AccountID(file.File) // if it is a shared folder
+			if e, err := drivetree.FindAny(tx, file.File); err == nil {
+				owner = e.Drive
+			}
+			if !slices.Contains(append(drivetree.InheritedFrom(tx, owner), owner), authz.AccountID(folder)) {
 				continue // a file from another drive in the same message
 			}
 			if err := authz.RevokeGrantFile(tx, id, file.File, now, "manager of the folder"); err != nil {

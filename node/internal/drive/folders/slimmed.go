@@ -3,7 +3,6 @@ package folders
 import (
 	"bytes"
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -118,25 +117,25 @@ func checkVersionNotOnlyCopy(tx authz.Reader, file authz.FileID, root cid.Cid) e
 
 // expirableIn returns an expired entry of the trash or, if it has files that are exempt, its other files.
 func expirableIn(tx *replication.Tx, e drivetree.Entry, now time.Time) (expirable []drivetree.Entry, isKept bool, err error) {
-	files, _, _, err := drivetree.CollectSubtree(tx, e, math.MaxInt)
+	nested, err := nestedWithin(tx, e)
+	if err != nil || slices.ContainsFunc(nested, func(id authz.AccountID) bool { return drive.Held(tx, id) }) {
+		return nil, true, err
+	}
+	files, err := subtreeFiles(tx, e)
 	if err != nil {
 		return nil, false, err
 	}
-	var others []authz.FileID
 	for _, file := range files {
-		exempt, err := retention.MustKeepFile(tx, file, now)
+		exempt, err := retention.MustKeepFile(tx, file.ID, now)
 		if err != nil {
 			return nil, false, err
 		}
 		if !exempt {
-			others = append(others, file)
+			expirable = append(expirable, file)
 		}
 	}
-	if len(others) == len(files) {
+	if len(expirable) == len(files) {
 		return []drivetree.Entry{e}, false, nil
-	}
-	for _, file := range others {
-		expirable = append(expirable, drivetree.Entry{ID: file, Drive: e.Drive})
 	}
 	return expirable, true, nil
 }

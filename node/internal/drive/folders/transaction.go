@@ -150,11 +150,15 @@ type Item struct {
 }
 
 func (tx *Tx) itemOf(entry driveview.Entry) Item {
+	isMovable := entry.Right >= drivetree.Write
+	if entry.Shared != "" && isMovable {
+		isMovable = drivetree.RightOf(tx, tx.caller.Account, entry.Drive) >= drivetree.Write
+	}
 	return Item{
 		DriveEntry: driveview.APIEntry(entry.Entry),
 		Resource:   entry.Resource(),
 		Writable:   tx.view.RequireEditor(entry) == nil,
-		Movable:    entry.Right >= drivetree.Write,
+		Movable:    isMovable,
 		entry:      entry,
 	}
 }
@@ -285,20 +289,34 @@ func (tx *Tx) Tag(folder drivetree.Resource) string {
 	return fmt.Sprintf("%.12x", h.Sum(nil))
 }
 
-// findSharedBelow maps each of the caller's private folders to the shared folders that are mounted anywhere below it.
+// findSharedBelow maps each of the caller's folders to the shared folders that are mounted anywhere below it.
 func (tx *Tx) findSharedBelow() map[drivetree.Resource][]authz.AccountID {
 	below := map[drivetree.Resource][]authz.AccountID{}
-	for _, drive := range drivetree.SharedWith(tx, tx.caller.Account) {
-		mount, err := tx.view.FindUnscoped(drivetree.SharedTop(drive))
-		if err != nil {
-			continue
-		}
-		parent := drivetree.Resource{Drive: mount.Drive, ID: mount.Parent}
-		for _, ancestor := range append(parent.Ancestors(tx), parent) {
-			below[ancestor] = append(below[ancestor], drive)
+	for _, drive := range drivetree.VisibleFolders(tx, tx.caller.Account) {
+		if _, err := tx.view.FindUnscoped(drivetree.SharedTop(drive)); err == nil {
+			for _, ancestor := range tx.view.foldersAbove(drive) {
+				below[ancestor] = append(below[ancestor], drive)
+			}
 		}
 	}
 	return below
+}
+
+// foldersAbove returns the folders through which the account reaches a shared folder.
+func (v view) foldersAbove(shared authz.AccountID) (above []drivetree.Resource) {
+	for shared != v.Account {
+		mount, err := v.MountPoint(shared)
+		if err != nil {
+			break
+		}
+		shared = mount.Drive
+		for _, ancestor := range (drivetree.Resource{Drive: mount.Drive, ID: mount.ID}).Ancestors(v.Tx) {
+			if ancestor.Drive == mount.Drive {
+				above = append(above, ancestor)
+			}
+		}
+	}
+	return above
 }
 
 // Generation returns a value that changes when the cluster is reset to an earlier state, for example by a restore.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -17,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/operator"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
 	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/state/records"
@@ -72,16 +72,19 @@ func (f *Folders) emptyTrash(ctx context.Context, driveID authz.AccountID, now t
 func (f *Folders) PurgeExpired(ctx context.Context, driveID authz.AccountID, entries []drivetree.Entry, now time.Time) error {
 	const deletedBy = "trash"
 	system := purger{Operator: operator.Operator{Cluster: f.Cluster}, expiredAt: now}
-	var files []authz.FileID
+	files := map[authz.AccountID][]authz.FileID{} // some may be in a nested folder
 	for _, e := range entries {
 		if !e.Folder {
-			files = append(files, e.ID)
+			owner := cmp.Or(e.Drive, driveID)
+			files[owner] = append(files[owner], e.ID)
 		} else if err := f.purge(ctx, system, e, deletedBy, nil); err != nil && !errors.Is(err, errRestored) {
 			return err
 		}
 	}
-	if err := f.purgeFiles(ctx, system, driveID, files, deletedBy); !errors.Is(err, errRestored) {
-		return err
+	for owner, ids := range files {
+		if err := f.purgeFiles(ctx, system, owner, ids, deletedBy); err != nil && !errors.Is(err, errRestored) {
+			return err
+		}
 	}
 	return nil
 }
@@ -105,16 +108,26 @@ type purgeCheck func(authz.Reader, []authz.FileID) error
 func (f *Folders) purgeIf(ctx context.Context, caller authtypes.Caller, id string, check purgeCheck) error {
 	updater := operator.ForCaller(f.Cluster, caller)
 	var e drivetree.Entry
+	var parts []drivetree.Entry
 	err := drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) (err error) {
 		e, err = findPurgeable(tx, caller, authz.FileID(id))
+		if err == nil {
+			parts, err = purgeableParts(tx, caller.Account, e)
+		}
 		if err != nil || check == nil {
 			return err
 		}
-		files, _, _, err := drivetree.CollectSubtree(tx, e, math.MaxInt)
-		if err != nil {
-			return err
+		var ids []authz.FileID
+		for _, part := range parts {
+			files, err := subtreeFiles(tx, part)
+			if err != nil {
+				return err
+			}
+			for _, file := range files {
+				ids = append(ids, file.ID)
+			}
 		}
-		return check(tx, files)
+		return check(tx, ids)
 	})
 	if err != nil {
 		return records.WithHint(err)
@@ -124,8 +137,12 @@ func (f *Folders) purgeIf(ctx context.Context, caller authtypes.Caller, id strin
 	if e.Drive != caller.Account {
 		deletedBy = "a manager of its shared folder"
 	}
-	err = f.purge(ctx, purger{Operator: updater}, e, deletedBy, check)
-	return records.WithHint(err)
+	for _, part := range parts {
+		if err := f.purge(ctx, purger{Operator: updater}, part, deletedBy, check); err != nil {
+			return records.WithHint(err)
+		}
+	}
+	return nil
 }
 
 // findPurgeable returns the trash, or an entry in it, if the caller may permanently delete it.
@@ -137,9 +154,6 @@ func findPurgeable(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (d
 	if err := target.Require(drivetree.Manage); err != nil { // write access does not permit permanent deletion
 		return drivetree.Entry{}, err
 	}
-	if target.Shared != "" {
-		return drivetree.Find(tx, target.Shared, drivetree.Trash)
-	}
 	if target.ID == drivetree.Trash {
 		return target.Entry, nil
 	}
@@ -147,6 +161,12 @@ func findPurgeable(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (d
 	live, err := drivetree.IsLive(tx, target.ID)
 	if err != nil {
 		return drivetree.Entry{}, err
+	}
+	if target.Shared != "" && (live || target.Drive == caller.Account) {
+		return drivetree.Find(tx, target.Shared, drivetree.Trash)
+	}
+	if target.Shared != "" && drivetree.RightOf(tx, caller.Account, target.Drive) < drivetree.Manage {
+		return drivetree.Entry{}, driveview.ErrNotManager
 	}
 	if live {
 		err := errhint.As(fmt.Errorf("%q is not in the trash", target.Name), apitypes.ErrInvalidLocation)
@@ -197,6 +217,14 @@ const purgeBatchSize = 1000
 // purge permanently deletes an entry in the trash and its descendants. Repeating an interrupted call resumes it. It
 // checks each batch, because more files may arrive in the trash meanwhile.
 func (f *Folders) purge(ctx context.Context, by purger, e drivetree.Entry, deletedBy string, check purgeCheck) error {
+	if err := f.purgeNested(ctx, by, e, deletedBy, check); err != nil {
+		return err
+	}
+	return f.purgeInDrive(ctx, by, e, deletedBy, check)
+}
+
+// purgeInDrive is purge without the nested folders.
+func (f *Folders) purgeInDrive(ctx context.Context, by purger, e drivetree.Entry, deletedBy string, check purgeCheck) error {
 	for complete := false; !complete; {
 		var files, folders []authz.FileID
 		err := f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
@@ -282,6 +310,9 @@ func (f *Folders) purgeFolder(
 
 	// For a shared folder, only end the membership. Its other members keep it.
 	if mount, err := drivetree.Find(tx, owner, id); err == nil && mount.Shared != "" {
+		if folder, _ := drivetree.Nested(tx, mount.Shared); folder.Entry == id { // it was deleted after purgeNested
+			return false, errRestored
+		}
 		return true, auditlog.RecordMembers(tx, event.Of(owner), func(tx authz.ReadWriter) error {
 			return drivetree.RemoveMember(tx, mount.Shared, owner, actor)
 		})
@@ -311,8 +342,8 @@ func (f *Folders) TrashDays() (days int, err error) {
 func (v view) checkSharedNotTrashed(shared []authz.AccountID) error {
 	for _, id := range shared {
 		mount, err := v.ByID(drivetree.SharedTop(id))
-		if err != nil {
-			continue // the account has just lost access to it
+		if err != nil || mount.Drive != v.Account {
+			continue // the account has just lost access to it, or it is nested
 		}
 		live, err := drivetree.IsLive(v.Tx, mount.ID)
 		if err != nil {

@@ -85,7 +85,7 @@ func remainingAccess(
 		for _, source := range sources {
 			// A user whose right comes from a group is not in the member list, so show the requested group's name
 			// instead.
-			if source.Group != "" {
+			if source.Group != "" || source.Inherited {
 				source.Address = string(member.Address)
 			}
 			if !slices.Contains(access, source) {
@@ -104,11 +104,12 @@ func accessOf(
 	tx authz.Reader, folder, account authz.AccountID, address string, above drivetree.Right,
 ) ([]apitypes.RemainingAccess, error) {
 	member, err := drivetree.MemberOf(tx, folder, account)
-	if errors.Is(err, drivetree.ErrNotFound) || err == nil && member.May <= above {
-		return nil, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
 		return nil, err
+	}
+	inherited := drivetree.InheritedRight(tx, account, folder)
+	if max(member.May, inherited) <= above {
+		return nil, nil
 	}
 
 	shared, err := drivetree.LoadShared(tx, folder)
@@ -124,6 +125,11 @@ func accessOf(
 	sources = slices.Insert(sources, 0, direct)
 
 	var access []apitypes.RemainingAccess
+	if inherited > above {
+		access = append(access, apitypes.RemainingAccess{
+			Folder: string(folder), Name: shared.Name, Address: address, May: inherited.String(), Inherited: true,
+		})
+	}
 	for _, source := range sources {
 		if source.Right > above {
 			access = append(access, apitypes.RemainingAccess{

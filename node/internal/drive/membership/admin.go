@@ -53,7 +53,12 @@ func sharedStatus(tx *replication.Tx, folder drivetree.SharedFolder) (status api
 		ID:      string(folder.Drive),
 		Name:    folder.Name,
 		Members: []string{},
-		Stored:  drive.Space(tx, folder.Drive),
+		Inside:  string(folder.Parent),
+
+		Restricted: folder.Restricted,
+	}
+	if folder.Parent == "" {
+		status.Stored = drive.Space(tx, folder.Drive)
 	}
 	status.Quota, err = blobs.QuotaOf(tx, folder.Drive)
 	if err != nil {
@@ -145,6 +150,10 @@ func (a Admin) SharedQuota(ctx context.Context, r apitypes.SharedQuotaRequest) e
 		s, err := drivetree.LoadShared(tx, authz.AccountID(r.Folder))
 		if err != nil {
 			return err
+		}
+		if s.Parent != "" {
+			return errhint.Add(errkind.Invalidf("%q has the quota of the outermost shared folder around it", s.Name),
+				"set the quota of "+string(drivetree.Outermost(tx, s.Drive)))
 		}
 		s.Quota = quota
 		drivetree.PutShared(tx, s)

@@ -97,6 +97,7 @@ func syncMember(
 	if err != nil {
 		return err
 	}
+	notify = notify && drivetree.InheritedRight(tx, account, folder) == driveview.NoRight
 	admitted, err := drivetree.SyncMember(tx, folder, account, address, entryID, actor)
 	if err == nil && admitted && notify && actor.Account != "" {
 		drivetree.QueueNotice(tx, drivetree.Notice{Drive: folder, To: address, By: actor.Account, At: actor.At})

@@ -1,8 +1,8 @@
 package membership
 
 import (
+	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -25,16 +25,22 @@ import (
 // A handover moves the contents of a private folder into the drive of a new shared folder, in several transactions.
 const handoverBatch = 30 // entries and versions in one transaction, which may scan 1,000 keys
 
-// convertToShared turns one of the caller's private folders into a shared folder. The other members are added after the
-// handover has moved all of its contents.
+// convertToShared turns a folder that the caller owns or manages into a shared folder. The other members are added after
+// the handover has moved all of its contents. It is restricted last, so that those who stay never lose access.
 func (s *Members) convertToShared(
-	ctx context.Context, caller authtypes.Caller, folder string, members []drivetree.Invitation,
+	ctx context.Context, caller authtypes.Caller, folder string, members []drivetree.Invitation, restricted *bool,
 ) (apitypes.DriveEntry, error) {
-	if err := s.handOverAndShare(ctx, caller, authz.AccountID(folder), members); err != nil {
+	err := s.handOverAndShare(ctx, caller, authz.AccountID(folder), members)
+	if err == nil && restricted != nil {
+		ctx, cancel := s.outliveRequest(ctx)
+		defer cancel()
+		err = s.setRestricted(ctx, caller, authz.AccountID(folder), *restricted)
+	}
+	if err != nil {
 		return apitypes.DriveEntry{}, records.WithHint(err)
 	}
 	var result apitypes.DriveEntry
-	err := drivetx.View(ctx, s.Cluster, func(tx *replication.Tx) (err error) {
+	err = drivetx.View(ctx, s.Cluster, func(tx *replication.Tx) (err error) {
 		result, err = describeShared(tx, caller, authz.AccountID(folder))
 		return err
 	})
@@ -52,11 +58,18 @@ func (s *Members) handOverAndShare(
 	// List the caller's shared folders in advance, because there may be more than a write transaction can scan.
 	var shared []authz.AccountID
 	var isRetry bool
+	var source authz.AccountID
 	_ = s.Cluster.CatchUp(ctx)
 	err := drivetx.View(ctx, s.Cluster, func(tx *replication.Tx) error {
 		shared = drivetree.SharedWith(tx, caller.Account)
-		isRetry = slices.Contains(shared, folder)
-		if !isRetry { // the caller becomes the manager, so ignore any right that was requested for them
+		isRetry = folder != caller.Account && drivetree.RightOf(tx, caller.Account, folder) > driveview.NoRight
+		source = caller.Account
+		if nested, isNested := drivetree.Nested(tx, folder); isNested {
+			source = nested.Parent
+		} else if e, err := drivetree.FindAny(tx, authz.FileID(folder)); err == nil {
+			source = e.Drive
+		}
+		if !isRetry { // the caller is or becomes a manager, so ignore any right that was requested for them
 			members = withoutAccount(tx, members, caller.Account)
 		}
 		return nil
@@ -67,7 +80,7 @@ func (s *Members) handOverAndShare(
 
 	begin := func(tx *replication.Tx) error {
 		return auditlog.RecordMembers(tx, event, func(tx authz.ReadWriter) error {
-			if err := BeginHandover(tx, caller, authz.FileID(folder), shared, entryID, now); err != nil {
+			if err := s.BeginHandover(tx, caller, authz.FileID(folder), shared, entryID, now); err != nil {
 				return err
 			}
 			return checkGroups(tx, members) // the conversion cannot be undone later
@@ -79,27 +92,29 @@ func (s *Members) handOverAndShare(
 		}
 	}
 
-	if err := s.finishHandovers(ctx, caller.Account); err != nil {
+	if err := s.finishHandovers(ctx, source); err != nil {
 		return err
 	}
 	return s.changeMembers(ctx, caller, folder, members)
 }
 
-// BeginHandover makes a private folder a shared one that is still empty, with its mount point at entryID. shared lists
-// the caller's shared folders.
-func BeginHandover(
-	tx authz.ReadWriter, caller authtypes.Caller, folder authz.FileID, shared []authz.AccountID, entryID authz.FileID, now time.Time,
+// BeginHandover makes a folder a shared one that is still empty, with its mount point at entryID. shared lists the caller's
+// shared folders.
+func (s *Members) BeginHandover(
+	tx authz.ReadWriter, caller authtypes.Caller, id authz.FileID, shared []authz.AccountID, entryID authz.FileID, now time.Time,
 ) error {
-	private, err := findShareable(driveview.Of(tx, caller), folder, shared)
+	folder, err := s.findShareable(driveview.Of(tx, caller), id, shared)
 	if err != nil {
 		return err
 	}
-	record := drivetree.SharedFolder{Drive: authz.AccountID(folder), Name: private.Name, Created: now}
-	owner, err := createShared(tx, caller.Account, record, entryID)
+	handover := drivetree.Handover{From: folder.Drive, To: authz.AccountID(id)}
+	if folder.Drive != caller.Account {
+		return handover.BeginNested(tx, folder.Name, entryID, drivetx.ActorOf(tx, caller, now))
+	}
+	owner, err := createShared(tx, caller.Account, drivetree.SharedFolder{Drive: handover.To, Name: folder.Name, Created: now}, entryID)
 	if err != nil {
 		return err
 	}
-	handover := drivetree.Handover{From: caller.Account, To: record.Drive}
 	return handover.Begin(tx, owner, drivetx.ActorOf(tx, caller, now))
 }
 
@@ -116,31 +131,39 @@ func checkGroups(tx authz.Reader, members []drivetree.Invitation) error {
 	return nil
 }
 
-// findShareable returns a folder that can be converted to a shared folder. Shared folders cannot be nested.
-func findShareable(v driveview.View, id authz.FileID, shared []authz.AccountID) (driveview.Entry, error) {
+// findShareable returns a folder that can be converted to a shared folder.
+func (s *Members) findShareable(v driveview.View, id authz.FileID, shared []authz.AccountID) (driveview.Entry, error) {
 	folder, err := v.Find(id)
 	if err != nil {
 		return folder, err
 	}
-	if !folder.Folder || folder.Drive != v.Account {
-		err := errkind.Errorf(errkind.Blocked,
-			"%q cannot become a shared folder, because it is a file or is already inside one", folder.Name)
-		return folder, err
+	if !folder.Folder || folder.Shared != "" {
+		return folder, errkind.Errorf(errkind.Blocked, "%q cannot become a shared folder, because it is a file or already is one", folder.Name)
+	}
+	if folder.Drive != v.Account {
+		return folder, cmp.Or(folder.Require(drivetree.Manage), s.CheckNestingSupported())
 	}
 
 	v.Scope = folder.ID // from here on, v finds only entries inside the folder
 	for _, other := range shared {
-		if inner, err := v.Find(drivetree.SharedTop(other)); err == nil {
-			err := errkind.Errorf(errkind.Blocked, "the shared folder %q is inside %q", inner.Name, folder.Name)
+		inner, err := v.Find(drivetree.SharedTop(other))
+		if err != nil || inner.Drive != v.Account {
+			continue
+		}
+		if !drivetree.MayNest(v.Tx, other, v.Account) {
+			err := errkind.Errorf(errkind.Blocked, "the shared folder %q is inside %q, and is not yours to move into it", inner.Name, folder.Name)
 			return folder, errhint.Add(err, "move it out first")
+		}
+		if err := s.CheckNestingSupported(); err != nil {
+			return folder, err
 		}
 	}
 	return folder, nil
 }
 
-// finishHandovers completes an account's handover, or all handovers if account is empty. The leader also calls it, in
+// finishHandovers completes the handover from a drive, or all handovers if that is empty. The leader also calls it, in
 // case a node crashed during one.
-func (s *Members) finishHandovers(ctx context.Context, account authz.AccountID) error {
+func (s *Members) finishHandovers(ctx context.Context, source authz.AccountID) error {
 	var handovers []drivetree.Handover
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		handovers = drivetree.Handovers(tx)
@@ -151,7 +174,7 @@ func (s *Members) finishHandovers(ctx context.Context, account authz.AccountID) 
 	}
 
 	for _, h := range handovers {
-		if account != "" && account != h.From {
+		if source != "" && source != h.From {
 			continue
 		}
 		for more := true; more; {

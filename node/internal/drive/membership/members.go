@@ -46,8 +46,15 @@ func (s *Members) FolderMembers(
 }
 
 func listMembers(tx authz.Reader, folder authz.AccountID) (apitypes.FolderMembers, error) {
-	grantees, err := drivetree.Grantees(tx, folder)
-	return DescribeMembers(tx, grantees), err
+	grantees, ownErr := drivetree.Grantees(tx, folder)
+	inherited, err := drivetree.InheritedGrantees(tx, folder)
+	result := DescribeMembers(tx, grantees)
+	if nested, isNested := drivetree.Nested(tx, folder); isNested {
+		result.Nested = true
+		result.Restricted = nested.Restricted
+		result.Inherited = DescribeMembers(tx, inherited).Members
+	}
+	return result, errors.Join(ownErr, err)
 }
 
 // DescribeMembers converts a member list for the API. Unless users can search for colleagues anyway, it does not reveal
@@ -175,6 +182,9 @@ func (s *Members) changeMember(ctx context.Context, caller authtypes.Caller, fol
 			s.AccessChanged(ctx, grantee.Account)
 		}
 	}
+	if c.account != "" {
+		s.PlaceFolders(ctx, c.account)
+	}
 	return nil
 }
 
@@ -276,7 +286,7 @@ func planChanges(
 	if len(added) > 0 && len(grantees)+len(added) > maxMembers {
 		return nil, errkind.Invalidf("a folder can have at most %d members; a group counts as one", maxMembers)
 	}
-	if demotesLastManager(grantees, changes) {
+	if nested, _ := drivetree.Nested(tx, folder); !nested.Inherits() && demotesLastManager(grantees, changes) {
 		return nil, errhint.Add(errhint.As(errors.New("nobody would manage the folder"), apitypes.ErrInvalidLocation),
 			"make another member a manager first")
 	}
@@ -308,6 +318,10 @@ func (c memberChange) check(tx authz.Reader, folder authz.AccountID) error {
 		return nil
 	}
 	if c.isRemoval() {
+		if drivetree.InheritedRight(tx, c.account, folder) > driveview.NoRight {
+			return errhint.Add(errkind.Errorf(errkind.Blocked, "%s is a member of the folder above", c.Address),
+				"remove them there, or restrict this folder to its own members")
+		}
 		if c.account != "" && drivetree.RightOf(tx, c.account, folder) > driveview.NoRight {
 			return groupOnlyAccessError(tx, folder, c.account, c.Address)
 		}

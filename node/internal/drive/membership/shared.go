@@ -32,8 +32,7 @@ import (
 // maxMembers limits the members of a shared folder.
 const maxMembers = 500
 
-// ShareFolder creates a shared folder that the caller manages. If r.Folder is set, it converts that private folder
-// instead.
+// ShareFolder creates a shared folder that the caller manages. If r.Folder is set, it converts that folder instead.
 func (s *Members) ShareFolder(
 	ctx context.Context, caller authtypes.Caller, r apitypes.ShareFolderRequest,
 ) (result apitypes.DriveEntry, err error) {
@@ -44,7 +43,7 @@ func (s *Members) ShareFolder(
 		return result, err
 	}
 	if r.Folder != "" {
-		return s.convertToShared(ctx, caller, r.Folder, members)
+		return s.convertToShared(ctx, caller, r.Folder, members, r.Restricted)
 	}
 	if err := filename.Check(r.Name); err != nil {
 		return result, err
@@ -310,7 +309,7 @@ func (s *Members) MyShared(ctx context.Context, caller authtypes.Caller) (result
 		result.Account = string(caller.Account)
 		result.Folders = []apitypes.MySharedFolder{}
 		v := driveview.Of(tx, caller)
-		for _, id := range drivetree.SharedWith(tx, caller.Account) {
+		for _, id := range drivetree.VisibleFolders(tx, caller.Account) {
 			folder, err := v.Find(drivetree.SharedTop(id))
 			if errors.Is(err, drivetree.ErrNotFound) {
 				continue // the token is restricted to another folder
@@ -320,11 +319,16 @@ func (s *Members) MyShared(ctx context.Context, caller authtypes.Caller) (result
 				return err
 			}
 			m, err := drivetree.MemberOf(tx, id, caller.Account)
-			if err != nil {
+			if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
 				return err
 			}
 
-			status := apitypes.MySharedFolder{May: m.May.String(), New: !m.Seen, Stored: drive.Space(tx, id)}
+			nested, isNested := drivetree.Nested(tx, id)
+			isInherited := drivetree.InheritedRight(tx, caller.Account, id) > driveview.NoRight
+			status := apitypes.MySharedFolder{
+				May: folder.Right.String(), New: !m.Seen && !isInherited, Stored: drive.Space(tx, id),
+				Nested: isNested, Restricted: nested.Restricted, Inherited: isInherited,
+			}
 			status.DriveEntry, err = v.EntryWithPath(folder.Entry)
 			if err != nil {
 				return err
@@ -356,8 +360,9 @@ func (s *Members) MarkSeen(ctx context.Context, caller authtypes.Caller, folder 
 }
 
 // AcceptInvitations is like acceptPendingInvitations, but only logs errors, so that reads keep working while the
-// ledger cannot be written.
+// ledger cannot be written. It also calls PlaceFolders.
 func (s *Members) AcceptInvitations(ctx context.Context, account authz.AccountID) {
+	defer s.PlaceFolders(ctx, account)
 	if err := s.acceptPendingInvitations(ctx, account); err != nil {
 		s.Cluster.Log.InfoContext(ctx, "accepting shared-folder invitations failed", "err", err)
 	}

@@ -115,7 +115,7 @@ func (u *Uploads) finishAs(
 			return err
 		}
 		finished := upload
-		tx.Add(drive.SpaceKey(upload.Owner), -finished.Held) // Commit charges the file instead of the pieces
+		drive.AddSpace(tx, upload.Owner, -finished.Held) // Commit charges the file instead of the pieces
 		entry, err = file.Commit(tx)
 		if err != nil {
 			return err

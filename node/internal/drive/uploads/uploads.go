@@ -392,7 +392,7 @@ func (u *Uploads) storePiece(ctx context.Context, caller authtypes.Caller, uploa
 		}
 		advanced.Followed = current.Followed
 		advanced.Partition = int(uploaded.Placed.Partition)
-		tx.Add(drive.SpaceKey(upload.Owner), body.pieceBytes) // charge the quota
+		drive.AddSpace(tx, upload.Owner, body.pieceBytes) // charge the quota
 		if caller.IsOutsider() {
 			authz.CountUploadedBytes(tx, caller.Link, body.pieceBytes)
 		}

@@ -142,6 +142,9 @@ func (r *Reader) Of(e drivetree.Entry) (*Audience, error) {
 	if err != nil {
 		return nil, err
 	}
+	if drivetree.IsOpenSubfolder(r.tx, e) {
+		return root, nil
+	}
 	mounted := *root
 	mounted.Omissions = slices.Concat(a.Omissions, root.Omissions)
 	return &mounted, nil
@@ -164,6 +167,17 @@ func (r *Reader) loadFolder(folder drivetree.Resource) (*Audience, error) {
 			return nil, err
 		}
 		a := &Audience{Members: members, inTrash: folder.ID == drivetree.Trash}
+		if nested, isNested := drivetree.Nested(r.tx, folder.Drive); isNested && !a.inTrash {
+			above, err := r.aboveNested(nested)
+			if err != nil {
+				return nil, err
+			}
+			a.readers = slices.Clip(above.readers)
+			a.inTrash = above.inTrash
+			if nested.Inherits() {
+				a.Omissions = slices.Clip(above.Omissions)
+			}
+		}
 		return r.withOwn(a, drivetree.Entry{ID: folder.ID, Drive: folder.Drive, Folder: true})
 	}
 
@@ -178,6 +192,15 @@ func (r *Reader) loadFolder(folder drivetree.Resource) (*Audience, error) {
 	return r.withOwn(a, e)
 }
 
+// aboveNested returns the part of its parent's audience that reaches the entry of a nested folder.
+func (r *Reader) aboveNested(folder drivetree.SharedFolder) (*Audience, error) {
+	e, err := drivetree.Find(r.tx, folder.Parent, folder.Entry)
+	if err != nil {
+		return nil, err
+	}
+	return r.inherited(e)
+}
+
 func (r *Reader) driveMembers(drive authz.AccountID) ([]Member, error) {
 	_, err := drivetree.LoadShared(r.tx, drive)
 	if errors.Is(err, drivetree.ErrNotFound) {
@@ -187,8 +210,9 @@ func (r *Reader) driveMembers(drive authz.AccountID) ([]Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	grantees, err := drivetree.Grantees(r.tx, drive)
-	return membersOf(grantees, apitypes.ThroughFolder), err
+	grantees, ownErr := drivetree.Grantees(r.tx, drive)
+	inherited, err := drivetree.InheritedGrantees(r.tx, drive)
+	return membersOf(append(grantees, inherited...), apitypes.ThroughFolder), errors.Join(ownErr, err)
 }
 
 func membersOf(grantees []drivetree.Grantee, through string) (members []Member) {
@@ -212,7 +236,7 @@ func (r *Reader) inherited(e drivetree.Entry) (*Audience, error) {
 			a.readers = append(a.readers, set)
 		case !errors.Is(err, drivetree.ErrNotFound):
 			return nil, err
-		case e.Shared != "":
+		case e.Shared != "" && !drivetree.IsOpenSubfolder(r.tx, e):
 			a.Omissions = append(a.Omissions, Omission{apitypes.OmittedShared, e.Resource().ID, set.links})
 		default:
 			receiver, err := set.access.OmitsReceived(r.tx, e)

@@ -36,7 +36,7 @@ func requestedContent(tx *replication.Tx, r linktypes.Request, d *authz.Decision
 	}
 
 	hash, count := sha256.New(), 0
-	for e, err := range drivetree.Walk(tx, top.Drive, top.ID) {
+	for e, err := range drivetree.WalkOpen(tx, top.Drive, top.ID) {
 		if err != nil {
 			return contentID{}, err
 		}

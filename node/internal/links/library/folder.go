@@ -19,8 +19,8 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// A link to a folder serves the folder's current contents under their current names. It excludes any shared folders
-// inside it. A grant is the record behind a link, and an authz.Decision is an authorised request: its File is the
+// A link to a folder serves the folder's current contents under their current names. It excludes the shared folders
+// inside it that have only their own members. A grant is the record behind a link, and an authz.Decision is an authorised request: its File is the
 // linked folder, and Inside is the requested path within it.
 
 // resolveInFolder returns the entry that a request's path selects within a linked folder.
@@ -30,8 +30,8 @@ func resolveInFolder(tx authz.Reader, d *authz.Decision) (drivetree.Entry, links
 	if err != nil {
 		return e, allowed, err
 	}
-	if drivetree.IsReceivingEntries(tx, e.Drive) { // files are still being moved in, and a listing would silently lack some
-		return e, allowed, fmt.Errorf("%w: %w", errkind.ErrUnavailable, drivetree.ErrMoving)
+	if err := checkComplete(tx, e); err != nil {
+		return e, allowed, err
 	}
 
 	e.Name = d.File.Name
@@ -59,7 +59,19 @@ func visibleChild(tx authz.Reader, allowed linkstate.Access, parent drivetree.En
 	if err != nil {
 		return child, err
 	}
-	return allowed.VisibleEntry(tx, child)
+	child, err = allowed.VisibleEntry(tx, child)
+	if err == nil && child.Drive != parent.Drive {
+		err = checkComplete(tx, child)
+	}
+	return child, err
+}
+
+// checkComplete fails while files are being moved into the drive of e, because a listing would silently lack some.
+func checkComplete(tx authz.Reader, e drivetree.Entry) error {
+	if drivetree.IsReceivingEntries(tx, e.Drive) {
+		return fmt.Errorf("%w: %w", errkind.ErrUnavailable, drivetree.ErrMoving)
+	}
+	return nil
 }
 
 const folderPageSize = 1000
@@ -192,13 +204,13 @@ func (l *Library) archive(r linktypes.Request) (files []linktypes.ArchiveFile, e
 		}
 
 		hidden := map[authz.FileID]bool{} // folders that the link does not serve
-		for e, err := range drivetree.Walk(tx, top.Drive, top.ID) {
+		for e, err := range drivetree.WalkOpen(tx, top.Drive, top.ID) {
 			if err == nil {
 				e.Entry, err = allowed.VisibleEntry(tx, e.Entry)
 			}
 			if errors.Is(err, drivetree.ErrNotFound) || hidden[e.Parent] {
 				if e.Folder {
-					hidden[e.ID] = true
+					hidden[e.Resource().ID] = true
 				}
 				continue
 			}

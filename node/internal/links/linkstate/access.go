@@ -45,6 +45,9 @@ func accessOf(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (Access,
 	}
 
 	offboarding, err := drivetree.LoadOffboarding(tx, g.Account, driveID)
+	if folder, _ := drivetree.Nested(tx, driveID); folder.Inherits() && errors.Is(err, drivetree.ErrNotFound) {
+		return accessOf(tx, g, folder.Parent)
+	}
 	switch {
 	case errors.Is(err, drivetree.ErrNotFound):
 		return Access{}, nil
@@ -57,11 +60,20 @@ func accessOf(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (Access,
 }
 
 // VisibleEntry returns an entry of a linked folder as the link shows it, or drivetree.ErrNotFound if the link does not
-// serve it. A link never serves a shared folder that is inside the linked one, nor the files that were received there.
+// serve it. A link never serves the files that were received in the linked folder, nor a shared folder inside it, unless that
+// is nested and not restricted. It then returns that folder's root.
 func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
-	if e.Shared != "" {
+	if e.Shared != "" && !drivetree.IsOpenSubfolder(tx, e) {
 		return e, drivetree.ErrNotFound
 	}
+	visible, err := a.visibleEntry(tx, e)
+	if err == nil && e.Shared != "" {
+		visible = visible.SharedRoot()
+	}
+	return visible, err
+}
+
+func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
 	if receiver, err := a.OmitsReceived(tx, e); err != nil || receiver != "" {
 		return e, cmp.Or(err, drivetree.ErrNotFound)
 	}
@@ -128,11 +140,20 @@ func (f File) ServesChanges(tx authz.Reader, g *authz.Grant, driveID authz.Accou
 
 // LiveFolder finds a folder that is not in the trash, in any drive. A shared folder is named by its drive.
 func LiveFolder(tx authz.Reader, id authz.FileID) (drivetree.Entry, error) {
+	errNoFolder := fmt.Errorf("folder %s: %w", id, drive.ErrNoFile)
 	if s, err := drivetree.LoadShared(tx, authz.AccountID(id)); err == nil {
-		return drivetree.Entry{ID: drivetree.SharedTop(s.Drive), Drive: s.Drive, Name: s.Name, Folder: true}, nil
+		root := drivetree.Entry{ID: drivetree.SharedTop(s.Drive), Drive: s.Drive, Name: s.Name, Folder: true}
+		if s.Parent == "" {
+			return root, nil
+		}
+		e, findErr := drivetree.FindAny(tx, s.Entry)
+		root.Name = e.Name
+		if live, err := drivetree.IsLive(tx, s.Entry); !live {
+			return root, cmp.Or(findErr, err, errNoFolder)
+		}
+		return root, findErr
 	}
 
-	errNoFolder := fmt.Errorf("folder %s: %w", id, drive.ErrNoFile)
 	e, err := drivetree.FindAny(tx, id)
 	live := false
 	if err == nil {

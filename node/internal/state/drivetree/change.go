@@ -26,6 +26,8 @@ type Actor struct {
 	Account authz.AccountID
 	At      time.Time
 	With    string // label of the device
+
+	changesAccess bool // see Change.OnlyAccess
 }
 
 // checkFolder checks that folder can become the parent of the entry movedID: it must be a live folder of the drive, and
@@ -48,6 +50,9 @@ func checkFolder(tx authz.Reader, drive authz.AccountID, folder, movedID authz.F
 			return fmt.Errorf("folder %s: %w", folder, ErrNotFound)
 		}
 		folder = authz.FileID(loc.Parent)
+	}
+	if nested, isNested := Nested(tx, drive); isNested && !isLiveFolder(tx, nested) && !IsReceivingEntries(tx, drive) {
+		return fmt.Errorf("that folder is in the trash: %w", ErrNotFound)
 	}
 	return nil
 }
@@ -115,6 +120,8 @@ func MakeFolders(
 			ids = ids[1:]
 		case err == nil && !next.Folder:
 			err = fmt.Errorf("%q: %w (a file)", name, ErrNameTaken)
+		case err == nil && !IsShownTo(tx, next, actor.Account):
+			err = fmt.Errorf("%q: %w", name, ErrNameTaken)
 		}
 		if err != nil {
 			return Entry{}, err
@@ -298,7 +305,7 @@ func Delete(tx authz.ReadWriter, drive authz.AccountID, id authz.FileID, actor A
 	if loc.Parent == string(Trash) {
 		return rec.entry(drive, Trash), nil
 	}
-	if rec.Shared != "" {
+	if rec.Shared != "" && !isShared(tx, drive) { // a nested folder is deleted like any subfolder
 		return Entry{}, ErrShared
 	}
 	if live, err := IsLive(tx, id); err != nil || !live {

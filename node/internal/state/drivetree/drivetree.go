@@ -69,7 +69,7 @@ type Entry struct {
 	Parent authz.FileID
 	Name   string // as it was typed
 	Folder bool
-	Shared authz.AccountID // set in a member's entry for a shared folder: that folder's drive
+	Shared authz.AccountID // set in the entry of a nested folder, and in a member's own entry: that folder's drive
 	Newest                 // of a file
 
 	Created     time.Time
@@ -108,6 +108,7 @@ type Attributes struct {
 //	t o <drive>                                number of the last pruned change
 //	t n <id>                                   attachment that has no entry yet
 //	t s <drive>                                shared folder (shared.go)
+//	t N <drive> 0 <drive>                      nested folder, indexed by its parent (nested.go)
 //	t m <drive> 0 <account>                    member
 //	t w <account> 0 <drive>                    membership, indexed by account
 //	t i <address> 0 <drive>                    invitation
@@ -127,6 +128,7 @@ type Attributes struct {
 //	t a <resource>                             WebDAV properties (properties.go)
 //	t x <account>                              destination of the account's running handover (handover.go)
 //	t y <drive> 0 <folder id>                  folder whose entries the handover has yet to move
+//	t Y <drive>                                cursor of the last entry that the handover has left in the trash
 var (
 	entryKeys      = []byte("te")
 	locationKeys   = []byte("tp")
@@ -180,6 +182,9 @@ type record struct {
 	By     string     `cbor:"22,keyasint,omitempty"`
 	At     time.Time  `cbor:"23,keyasint,omitzero"`
 	Was    *prevState `cbor:"24,keyasint,omitempty"`
+
+	OnlyAccess bool `cbor:"25,keyasint,omitempty"` // see Change
+	Restricted bool `cbor:"26,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -404,13 +409,23 @@ func IsLive(tx authz.Reader, id authz.FileID) (bool, error) {
 		}
 		loc, err := loadLocation(tx, id)
 		if err != nil {
+			if folder, isNested := Nested(tx, authz.AccountID(id)); isNested {
+				return IsLive(tx, folder.Entry)
+			}
 			return false, err
 		}
-		if loc.Parent == loc.Drive { // the parent is the root of a shared folder
-			return true, nil
-		}
-		id = authz.FileID(loc.Parent)
+		id = loc.above(tx)
 	}
+}
+
+// above returns the folder that holds an entry. For the root of a shared folder, it returns that folder's entry if it is
+// nested, and otherwise Top.
+func (loc *locationRecord) above(tx authz.Reader) authz.FileID {
+	if loc.Parent != loc.Drive {
+		return authz.FileID(loc.Parent)
+	}
+	folder, _ := Nested(tx, authz.AccountID(loc.Drive))
+	return cmp.Or(folder.Entry, Top)
 }
 
 // DeletedAt returns when an entry or its ancestor was moved to the trash, or zero if the entry is live.
@@ -418,12 +433,12 @@ func DeletedAt(tx authz.Reader, id authz.FileID) (time.Time, error) {
 	for id != Top && id != Attachments && id != Trash {
 		loc, r, err := loadEntry(tx, id)
 		if err != nil {
+			if folder, isNested := Nested(tx, authz.AccountID(id)); isNested {
+				return DeletedAt(tx, folder.Entry)
+			}
 			return time.Time{}, err
 		}
-		if loc.Parent == loc.Drive { // the parent is the root of a shared folder
-			break
-		}
-		id = authz.FileID(loc.Parent)
+		id = loc.above(tx)
 		if id == Trash {
 			return r.Deleted.UTC(), nil
 		}

@@ -52,6 +52,9 @@ type Change struct {
 	MovedFromName  string       // its name in MovedFrom
 	PreviousParent authz.FileID // its folder before the change, even if that is the same; "" if new, restored or deleted
 	PreviousName   string       // its name in PreviousParent
+
+	OnlyAccess bool // the entry itself is unchanged, but has other members
+	Restricted bool // it is in the feed of a nested folder's parent, and that folder was restricted
 }
 
 // An appender writes records under keys that are numbered in commit order.
@@ -81,6 +84,11 @@ func appendChange(tx authz.ReadWriter, e Entry, kind Kind, actor Actor, before *
 	rec.By = string(actor.Account)
 	rec.At = actor.At
 	rec.Was = before
+	rec.OnlyAccess = actor.changesAccess
+	if e.Shared != "" {
+		folder, _ := Nested(tx, e.Shared)
+		rec.Restricted = folder.Restricted && folder.Parent == e.Drive
+	}
 	change := encode(rec)
 	tx.(appender).Append(drivePrefix(changeKeys, e.Drive), change)
 	markHistory(tx, change, actor.At)
@@ -175,6 +183,9 @@ func (r *record) change(drive authz.AccountID, position Position) Change {
 		Kind:     r.Kind,
 		By:       Actor{Account: authz.AccountID(r.By), At: r.At.UTC()},
 		Position: position,
+
+		OnlyAccess: r.OnlyAccess,
+		Restricted: r.Restricted,
 	}
 	previous := r.Was
 	if previous == nil {

@@ -27,9 +27,11 @@ var ErrHandover = errkind.Errorf(errkind.Unavailable, "a folder is being shared:
 var (
 	handoverKeys = []byte("tx")
 	pendingKeys  = []byte("ty")
+	skippedKeys  = []byte("tY")
 )
 
-// A Handover moves entries from an account's drive to a shared folder. An account has one at a time.
+// A Handover moves entries from an account's drive, or from the parent of a nested folder, to a shared folder. A drive is the
+// source of one at a time.
 type Handover struct {
 	From, To   authz.AccountID
 	WholeDrive bool // it moves the whole drive of an offboarded account, not one folder
@@ -45,6 +47,25 @@ func (h Handover) pendingKey(folder authz.FileID) []byte {
 // Begin starts the handover, and replaces the folder with the owner's entry for the new shared folder. The shared
 // folder's record must exist.
 func (h Handover) Begin(tx authz.ReadWriter, owner Member, actor Actor) error {
+	// The owner's right is direct (Own), and does not come from a group.
+	owner.Own = owner.May
+	tx.Put(sharedWithKey(h.From, h.To), []byte{1})
+	putMember(tx, h.To, owner)
+	return h.begin(tx, owner.Entry, actor)
+}
+
+// BeginNested starts the handover of a folder in a shared folder, which becomes a nested folder with the given name and entry.
+// The entries that were deleted from it move too.
+func (h Handover) BeginNested(tx authz.ReadWriter, name string, entryID authz.FileID, actor Actor) error {
+	actor.changesAccess = true
+	if err := h.begin(tx, entryID, actor); err != nil {
+		return err
+	}
+	h.SetProgress(tx, Trash, 0)
+	return putNewNested(tx, SharedFolder{Drive: h.To, Name: name, Created: actor.At, Parent: h.From, Entry: entryID})
+}
+
+func (h Handover) begin(tx authz.ReadWriter, entryID authz.FileID, actor Actor) error {
 	if _, busy := tx.Get(h.key()); busy {
 		return ErrHandover
 	}
@@ -60,21 +81,20 @@ func (h Handover) Begin(tx authz.ReadWriter, owner Member, actor Actor) error {
 		return err
 	}
 
-	// Reuse the folder's record as the owner's entry, which points to the new drive.
+	// Reuse the folder's record as the entry that points to the new drive.
 	tx.Delete(loc.key())
 	tx.Delete(locationKey(top))
-	rec.ID = string(owner.Entry)
+	rec.ID = string(entryID)
 	rec.Shared = string(h.To)
-	// The owner's right is direct (Own), and does not come from a group.
-	owner.Own = owner.May
-	tx.Put(sharedWithKey(h.From, h.To), []byte{1})
-	putMember(tx, h.To, owner)
 
 	tx.Put(h.key(), []byte(h.To))
 	h.SetProgress(tx, top, 0)
 	_, err = putEntry(tx, h.From, authz.FileID(loc.Parent), rec, actor, prevState{})
 	return err
 }
+
+// IsNested reports whether the handover began with BeginNested.
+func (h Handover) IsNested(tx authz.Reader) bool { return isShared(tx, h.From) }
 
 // BeginWhole starts the handover of a whole drive, when its user leaves the organisation. It marks the root folder,
 // Attachments and Trash as pending. The shared folder's record must exist. Calling it again is safe.
@@ -93,6 +113,9 @@ func (h Handover) Next(tx authz.ReadWriter) (entry Entry, version uint32, err er
 	prefix := drivePrefix(pendingKeys, h.To)
 	if key, progress, found := firstInRange(tx, prefix, replication.PrefixEnd(prefix)); found {
 		folder := authz.FileID(key[len(prefix):])
+		if folder == Trash && h.IsNested(tx) {
+			return h.nextDeleted(tx, progress)
+		}
 		for first, err := range List(tx, h.From, folder, "") {
 			return first, binary.BigEndian.Uint32(progress), err
 		}
@@ -104,6 +127,27 @@ func (h Handover) Next(tx authz.ReadWriter) (entry Entry, version uint32, err er
 		tx.Delete(h.key())
 	}
 	return Entry{}, 0, ErrNotFound
+}
+
+// nextDeleted is Next for the trash of a nested folder's parent, most of which stays there.
+func (h Handover) nextDeleted(tx authz.ReadWriter, progress []byte) (entry Entry, version uint32, err error) {
+	const maxSkipped = 8
+	key := append(slices.Clone(skippedKeys), h.To...)
+	lastSkipped, _ := tx.Get(key)
+	skipped := 0
+	for e, err := range List(tx, h.From, Trash, string(lastSkipped)) {
+		if err != nil || h.covers(tx, e) {
+			return e, binary.BigEndian.Uint32(progress), err
+		}
+		tx.Put(key, []byte(e.Cursor()))
+		skipped++
+		if skipped == maxSkipped {
+			return Entry{}, 0, nil
+		}
+	}
+	tx.Delete(key)
+	tx.Delete(h.pendingKey(Trash))
+	return Entry{}, 0, nil
 }
 
 // SetProgress marks a folder as pending, and records the version of its first file to continue with.
@@ -122,6 +166,15 @@ func (h Handover) Move(tx authz.ReadWriter, entry Entry, actor Actor) error {
 	}
 	if h.WholeDrive && entry.Shared != "" { // a folder that was shared with the account after it had left
 		return RemoveLeaver(tx, entry.Shared, h.From, actor)
+	}
+
+	if h.IsNested(tx) {
+		actor = Actor{At: actor.At, changesAccess: true}
+	}
+	if entry.Shared != "" {
+		if isNested, err := h.nest(tx, entry, actor); err != nil || !isNested {
+			return err
+		}
 	}
 
 	tx.Delete(loc.key())
@@ -153,6 +206,39 @@ func (h Handover) Move(tx authz.ReadWriter, entry Entry, actor Actor) error {
 	}
 	_, err = putEntry(tx, h.To, parent, rec, actor, prevState{})
 	return err
+}
+
+// nest makes the shared folder that an entry points to a part of the new one. One that was not nested before keeps exactly
+// its own members. If the account may no longer decide that, the entry moves to its root folder instead.
+func (h Handover) nest(tx authz.ReadWriter, entry Entry, actor Actor) (isNested bool, err error) {
+	folder, err := LoadShared(tx, entry.Shared)
+	if err != nil {
+		return false, err
+	}
+	if folder.Parent == h.From {
+		Nest(tx, folder, h.To, entry.ID)
+		return true, nil
+	}
+
+	if !MayNest(tx, entry.Shared, h.From) {
+		_, err := Relocate(tx, entry.ID, Location{Drive: h.From, Parent: Top}, actor)
+		return false, err
+	}
+	member, err := MemberOf(tx, entry.Shared, h.From)
+	if err != nil {
+		return false, err
+	}
+	member.Entry = ""
+	putMember(tx, entry.Shared, member)
+	folder.Restricted = true
+	Nest(tx, folder, h.To, entry.ID)
+	return true, nil
+}
+
+// MayNest reports whether an account may share a private folder that contains its entry for a shared folder.
+func MayNest(tx authz.Reader, drive, account authz.AccountID) bool {
+	_, isNested := Nested(tx, drive)
+	return !isNested && RightOf(tx, account, drive) == Manage
 }
 
 // counterpart returns the folder of the shared drive that receives the entries of a folder of the account.
@@ -195,25 +281,44 @@ func Handovers(tx authz.Reader) (handovers []Handover) {
 	return handovers
 }
 
-// CheckNotInHandover returns ErrHandover if e is part of the account's running handover, because a listing would be
-// incomplete.
+// CheckNotInHandover returns ErrHandover if e is part of a running handover, because a listing would be incomplete.
 func CheckNotInHandover(tx authz.Reader, account authz.AccountID, e Entry) error {
-	to, busy := tx.Get(Handover{From: account}.key())
-	if !busy {
-		return nil
-	}
-
-	// Walk up from e, looking for the folder that is being handed over.
-	id := e.Parent
-	if e.Shared != "" {
-		id = SharedTop(e.Shared)
-	}
-	for string(id) != string(to) {
-		loc, err := loadLocation(tx, id)
-		if err != nil {
-			return nil // reached a folder without a location, such as the root
+	sources := []authz.AccountID{account}
+	if e.Drive != account {
+		sources = append(sources, e.Drive)
+		if folder, isNested := Nested(tx, e.Drive); isNested {
+			sources = append(sources, folder.Parent)
 		}
-		id = authz.FileID(loc.Parent)
 	}
-	return ErrHandover
+	if folder, isNested := Nested(tx, e.Shared); isNested && e.Drive == account {
+		sources = append(sources, folder.Parent)
+	}
+	for _, from := range sources {
+		h := Handover{From: from}
+		to, busy := tx.Get(h.key())
+		h.To = authz.AccountID(to)
+		if busy && (e.Drive == h.To || e.Shared == h.To || h.covers(tx, e)) {
+			return ErrHandover
+		}
+	}
+	return nil
+}
+
+// covers reports whether e is in the folder that is being handed over or, if that is nested, was deleted from it.
+func (h Handover) covers(tx authz.Reader, e Entry) bool {
+	withTrash := h.IsNested(tx)
+	for range MaxDepth * 10 { // the places from which folders were deleted can form a cycle
+		parent := e.Parent
+		if withTrash {
+			parent = e.OriginalParent()
+		}
+		if parent == SharedTop(h.To) {
+			return true
+		}
+		var err error
+		if e, err = FindAny(tx, parent); err != nil {
+			break // a folder without a record, such as the root
+		}
+	}
+	return false
 }

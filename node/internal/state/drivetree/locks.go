@@ -43,7 +43,14 @@ func (r Resource) key(kind []byte) []byte {
 
 // Ancestors returns the folders above r in its drive, nearest first.
 func (r Resource) Ancestors(tx authz.Reader) (ancestors []Resource) {
-	for r.ID != SharedTop(r.Drive) {
+	for {
+		if r.ID == SharedTop(r.Drive) {
+			folder, isNested := Nested(tx, r.Drive)
+			if !isNested {
+				break
+			}
+			r = Resource{folder.Parent, folder.Entry}
+		}
 		e, err := Find(tx, r.Drive, r.ID)
 		if err != nil || e.Parent == "" {
 			break

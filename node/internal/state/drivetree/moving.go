@@ -22,6 +22,9 @@ func IsReceivingEntries(tx authz.Reader, drive authz.AccountID) bool {
 // IsMovingEntries reports whether a drive is receiving entries, or belongs to an account whose offboarding or merge is
 // incomplete. If drive is "", it reports whether any of these is incomplete, which needs a read-only transaction.
 func IsMovingEntries(tx authz.Reader, drive authz.AccountID) (bool, error) {
+	if _, isBusy := tx.Get(Handover{From: drive}.key()); isBusy && isShared(tx, drive) { // its trash is moving too
+		return true, nil
+	}
 	unfinished, err := UnfinishedOffboardings(tx, drive)
 	return len(unfinished) > 0 || IsReceivingEntries(tx, drive) || IsMerging(tx, drive), err
 }

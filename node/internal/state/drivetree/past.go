@@ -31,16 +31,34 @@ const maxClockSkew = time.Hour
 // change feed. index is the last Raft log entry that tx includes.
 func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (PastState, error) {
 	p := PastState{tx: tx, drive: drive, previous: map[authz.FileID]Entry{}, byParent: map[authz.FileID][]authz.FileID{}}
-	prefix := drivePrefix(changeKeys, drive)
-	first, err := firstChangeAfter(tx, prefix, at, index)
+	// The changes from before a nested folder was created are in the feeds of the folders around it.
+	sources := []authz.AccountID{drive}
+	if folder, isNested := Nested(tx, drive); isNested && !at.After(timeline.Load(tx).Actual(folder.Created, time.Now())) {
+		sources = Enclosing(tx, drive)
+	}
+	for _, source := range slices.Backward(sources) {
+		if err := p.undo(source, at, index); err != nil {
+			return p, err
+		}
+	}
+	return p, nil
+}
+
+// undo adds the past states of the entries that have changed in a drive since a time.
+func (p PastState) undo(source authz.AccountID, at time.Time, index uint64) error {
+	prefix := drivePrefix(changeKeys, source)
+	first, err := firstChangeAfter(p.tx, prefix, at, index)
 	if err != nil {
-		return p, err
+		return err
 	}
 
-	for k, data := range tx.Scan(first, replication.PrefixEnd(prefix)) {
+	for k, data := range p.tx.Scan(first, replication.PrefixEnd(prefix)) {
 		var r record
 		if err := replication.Unmarshal(data, &r); err != nil {
-			return p, fmt.Errorf("change %x: %w", k, err)
+			return fmt.Errorf("change %x: %w", k, err)
+		}
+		if r.OnlyAccess && r.Shared == "" {
+			continue
 		}
 		id := authz.FileID(r.ID)
 		// Undo the first change after at, and all that follow it whatever their timestamps, so that the result is a
@@ -49,7 +67,7 @@ func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (P
 			continue
 		}
 
-		e := stateBeforeChange(&r, drive, at)
+		e := stateBeforeChange(&r, p.drive, at)
 		// A folder gets a new entry when it is shared. It may have been moved or renamed under its old one.
 		if private, changed := p.previous[SharedTop(e.Shared)]; e.Shared != "" && changed {
 			e.Parent = private.Parent
@@ -60,7 +78,7 @@ func AsOf(tx authz.Reader, drive authz.AccountID, at time.Time, index uint64) (P
 			p.byParent[e.Parent] = append(p.byParent[e.Parent], id)
 		}
 	}
-	return p, nil
+	return nil
 }
 
 // firstChangeAfter returns the key of the first change that was made after a time, or the end of the drive's changes.

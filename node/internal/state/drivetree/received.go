@@ -75,11 +75,28 @@ func Receivers(tx authz.Reader, file Entry) (folders []authz.FileID, err error) 
 		id = authz.FileID(loc.Parent)
 	}
 	for g, err := range authz.GrantsOfFile(tx, id) {
-		if err != nil || g.UploadOnly {
-			return append(folders, id), err
+		if err != nil {
+			return nil, err
+		}
+		if g.UploadOnly {
+			folders = append(folders, id)
+			break
 		}
 	}
-	return folders, nil
+
+	nested, isNested := Nested(tx, file.Drive)
+	if !isNested {
+		return folders, nil
+	}
+	loc, rec, err := loadEntry(tx, nested.Entry)
+	if err != nil {
+		return nil, err
+	}
+	if rec.HasReceived && !slices.Contains(folders, id) {
+		folders = append(folders, id)
+	}
+	outer, err := Receivers(tx, Entry{Drive: nested.Parent, Parent: authz.FileID(loc.Parent)})
+	return append(folders, outer...), err
 }
 
 // A ReceivedName is the current or previous name of a received file.

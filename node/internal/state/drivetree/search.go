@@ -130,6 +130,29 @@ func Walk(tx authz.Reader, drive authz.AccountID, folder authz.FileID) iter.Seq2
 	return func(yield func(Descendant, error) bool) { walk(tx, drive, folder, "", yield) }
 }
 
+// WalkOpen is like Walk, but enters the nested folders that are not restricted.
+func WalkOpen(tx authz.Reader, drive authz.AccountID, folder authz.FileID) iter.Seq2[Descendant, error] {
+	return func(yield func(Descendant, error) bool) {
+		for e, err := range Walk(tx, drive, folder) {
+			if !yield(e, err) {
+				return
+			}
+			if err != nil || !IsOpenSubfolder(tx, e.Entry) {
+				continue
+			}
+			if IsReceivingEntries(tx, e.Shared) && !yield(Descendant{}, ErrMoving) {
+				return
+			}
+			for inner, err := range WalkOpen(tx, e.Shared, SharedTop(e.Shared)) {
+				inner.Path = e.Path + "/" + inner.Path
+				if !yield(inner, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func walk(
 	tx authz.Reader,
 	drive authz.AccountID,

@@ -1,6 +1,7 @@
 package drivetree
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -56,6 +57,11 @@ type SharedFolder struct {
 	Created     time.Time
 	Quota       int64     // bytes; 0: the default account quota; negative: unlimited
 	AbandonedAt time.Time // when the last member left; zero while it has members
+
+	// The fields of a nested folder; see nested.go.
+	Parent     authz.AccountID
+	Entry      authz.FileID // in Parent
+	Restricted bool
 }
 
 // A Member is an account's membership in a shared folder.
@@ -65,7 +71,7 @@ type Member struct {
 	May     Right         // the effective right, including those of groups
 	Own     Right         // the right given directly
 	Since   time.Time
-	Entry   authz.FileID // the folder's entry in the member's own drive
+	Entry   authz.FileID // the folder's entry in the member's own drive, if they need one; see mounts.go
 	Seen    bool         // the member has marked the folder as seen
 }
 
@@ -74,6 +80,10 @@ type sharedRecord struct {
 	Created time.Time `cbor:"2,keyasint"`
 	Quota   int64     `cbor:"3,keyasint,omitempty"`
 	Left    time.Time `cbor:"4,keyasint,omitzero"` // when the last member left
+
+	Parent     string `cbor:"5,keyasint,omitempty"`
+	Entry      string `cbor:"6,keyasint,omitempty"`
+	Restricted bool   `cbor:"7,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -101,7 +111,10 @@ func sharedWithKey(account, drive authz.AccountID) []byte {
 
 // PutShared creates or updates a shared folder's record.
 func PutShared(tx authz.Writer, s SharedFolder) {
-	tx.Put(sharedKey(s.Drive), encode(sharedRecord{Name: s.Name, Created: s.Created, Quota: s.Quota, Left: s.AbandonedAt}))
+	tx.Put(sharedKey(s.Drive), encode(sharedRecord{
+		Name: s.Name, Created: s.Created, Quota: s.Quota, Left: s.AbandonedAt,
+		Parent: string(s.Parent), Entry: string(s.Entry), Restricted: s.Restricted,
+	}))
 }
 
 // LoadShared returns a shared folder, or ErrNotFound.
@@ -123,7 +136,10 @@ func decodeShared(drive authz.AccountID, data []byte) (SharedFolder, error) {
 	if err := replication.Unmarshal(data, &r); err != nil {
 		return SharedFolder{}, fmt.Errorf("shared folder %s: %w", drive, err)
 	}
-	return SharedFolder{Drive: drive, Name: r.Name, Created: r.Created.UTC(), Quota: r.Quota, AbandonedAt: utc(r.Left)}, nil
+	return SharedFolder{
+		Drive: drive, Name: r.Name, Created: r.Created.UTC(), Quota: r.Quota, AbandonedAt: utc(r.Left),
+		Parent: authz.AccountID(r.Parent), Entry: authz.FileID(r.Entry), Restricted: r.Restricted,
+	}, nil
 }
 
 // DropShared deletes a shared folder that has no members and no contents.
@@ -133,6 +149,7 @@ func DropShared(tx authz.ReadWriter, drive authz.AccountID) error {
 		removeErr := LowerRight(tx, drive, grantee, 0, Actor{}) // a right of 0 removes the grantee
 		err = errors.Join(err, removeErr)
 	}
+	err = errors.Join(err, dropNesting(tx, drive))
 	tx.Delete(sharedKey(drive))
 	return err
 }
@@ -197,7 +214,8 @@ func Members(tx authz.Reader, drive authz.AccountID) iter.Seq2[Member, error] {
 	}
 }
 
-// SharedWith returns the shared folders that an account is a member of.
+// SharedWith returns the shared folders in which an account has a member record. VisibleFolders adds those that it
+// inherits.
 func SharedWith(tx authz.Reader, account authz.AccountID) (drives []authz.AccountID) {
 	prefix := drivePrefix(sharedWithKeys, account)
 	for k := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
@@ -243,9 +261,10 @@ func addOrUpdateMember(tx authz.ReadWriter, drive authz.AccountID, member Member
 		member.Since = existing.Since
 		member.Seen = existing.Seen
 	case errors.Is(err, ErrNotFound):
-		if err := mountShared(tx, folder, member, actor); err != nil {
+		if err := mount(tx, folder, &member, actor); err != nil {
 			return err
 		}
+		tx.Put(sharedWithKey(member.Account, drive), []byte{1})
 	default:
 		return err
 	}
@@ -255,25 +274,6 @@ func addOrUpdateMember(tx authz.ReadWriter, drive authz.AccountID, member Member
 		folder.AbandonedAt = time.Time{}
 		PutShared(tx, folder)
 	}
-	return nil
-}
-
-// mountShared creates the entry for a shared folder in a new member's root folder.
-func mountShared(tx authz.ReadWriter, folder SharedFolder, member Member, actor Actor) error {
-	entry := Entry{
-		ID:      member.Entry,
-		Drive:   member.Account,
-		Parent:  Top,
-		Name:    FreeName(tx, member.Account, Top, folder.Name),
-		Folder:  true,
-		Shared:  folder.Drive,
-		Created: actor.At,
-		Changed: actor.At,
-	}
-	if _, err := Add(tx, entry, actor); err != nil {
-		return err
-	}
-	tx.Put(sharedWithKey(member.Account, folder.Drive), []byte{1})
 	return nil
 }
 
@@ -289,6 +289,9 @@ func putMember(tx authz.ReadWriter, drive authz.AccountID, member Member) {
 // MarkSeen records that a member has seen a new shared folder.
 func MarkSeen(tx authz.ReadWriter, drive, account authz.AccountID) error {
 	member, err := MemberOf(tx, drive, account)
+	if errors.Is(err, ErrNotFound) && InheritedRight(tx, account, drive) > 0 { // it is never new
+		return nil
+	}
 	if err == nil && !member.Seen {
 		member.Seen = true
 		putMember(tx, drive, member)
@@ -299,14 +302,22 @@ func MarkSeen(tx authz.ReadWriter, drive, account authz.AccountID) error {
 // JoinPosition returns the position from which an account may see a shared folder's changes. It is zero for the account's own
 // drive.
 func JoinPosition(tx *replication.Tx, drive, account authz.AccountID) Position {
-	if index := tx.ChangeIndex(sharedWithKey(account, drive)); index > 0 {
-		return PositionAfter(index - 1)
+	var earliest uint64
+	for _, source := range append(InheritedFrom(tx, drive), drive) {
+		key := sharedWithKey(account, source)
+		if _, isMember := tx.Get(key); isMember {
+			index := tx.ChangeIndex(key)
+			earliest = min(index, cmp.Or(earliest, index))
+		}
+	}
+	if earliest > 0 {
+		return PositionAfter(earliest - 1)
 	}
 	return Position{}
 }
 
 // RemoveMember removes an account from a shared folder. If that was the last manager, it tries to promote another
-// member. If it was the last member, it sets the folder's AbandonedAt.
+// member. If it was the last member, it sets the folder's AbandonedAt, unless that is nested.
 func RemoveMember(tx authz.ReadWriter, drive, account authz.AccountID, actor Actor) error {
 	member, err := MemberOf(tx, drive, account)
 	if errors.Is(err, ErrNotFound) {
@@ -321,6 +332,16 @@ func RemoveMember(tx authz.ReadWriter, drive, account authz.AccountID, actor Act
 	notifyFolderWatchers(tx, drive)
 	if err := Remove(tx, member.Entry, actor); err != nil {
 		return err
+	}
+
+	if folder, isNested := Nested(tx, drive); isNested {
+		if member.Entry == "" && InheritedRight(tx, account, drive) == 0 {
+			announce(tx, folder, account, Gone, actor)
+		}
+		if member.May == Manage && folder.Restricted {
+			return promoteManager(tx, drive)
+		}
+		return nil
 	}
 
 	othersRemain, err := hasMembers(tx, drive)
@@ -448,9 +469,9 @@ func RightOf(tx authz.Reader, account, drive authz.AccountID) Right {
 	if account == drive {
 		return Manage
 	}
-	member, err := MemberOf(tx, drive, account)
-	if err != nil {
-		return 0
+	member, _ := MemberOf(tx, drive, account)
+	if member.May == Manage {
+		return Manage
 	}
-	return member.May
+	return max(member.May, InheritedRight(tx, account, drive))
 }

@@ -1,6 +1,8 @@
 package drivetree
 
 import (
+	"slices"
+
 	"github.com/valise-mail/valise/authz"
 )
 
@@ -8,6 +10,13 @@ import (
 // have not left. It reads all members, so it needs a read-only transaction.
 func ActiveManagers(tx authz.Reader, drive authz.AccountID) ([]authz.AccountID, error) {
 	var managers []authz.AccountID
+	if folder, _ := Nested(tx, drive); folder.Inherits() {
+		var err error
+		managers, err = ActiveManagers(tx, folder.Parent)
+		if err != nil {
+			return nil, err
+		}
+	}
 	for m, err := range Members(tx, drive) {
 		if err != nil {
 			return nil, err
@@ -23,7 +32,7 @@ func ActiveManagers(tx authz.Reader, drive authz.AccountID) ([]authz.AccountID, 
 		if err != nil {
 			return nil, err
 		}
-		if account.CanLogIn() && !left {
+		if account.CanLogIn() && !left && !slices.Contains(managers, m.Account) {
 			managers = append(managers, m.Account)
 		}
 	}
@@ -37,6 +46,9 @@ func UnmanagedFolders(tx authz.Reader) ([]SharedFolder, error) {
 	for folder, err := range SharedFolders(tx) {
 		if err != nil {
 			return nil, err
+		}
+		if folder.Inherits() || folder.Parent != "" && !isLiveFolder(tx, folder) {
+			continue // its parent is listed if necessary, or it has been deleted
 		}
 		managers, err := ActiveManagers(tx, folder.Drive)
 		if err != nil {
