@@ -587,11 +587,17 @@ export type FolderMember = {
 
 /** FolderMembers lists the members of a shared folder or file, including addresses that have no account yet. */
 export type FolderMembers = {
+  /** the members of the folders above it, unless it is restricted */
+  inherited?: FolderMember[]
   members: FolderMember[]
+  /** the folder is inside another shared folder */
+  nested?: boolean
   /** Remaining, in the response to a change, is the member's access that exceeds the right that was set. */
   remaining?: RemainingAccess[]
   /** RemainingFiles, after a user was removed from a folder, has the paths of its files that are still shared with them. */
   remaining_files?: string[]
+  /** it is nested, and has only Members */
+  restricted?: boolean
 }
 
 /** SearchResult lists the matching entries with their paths. */
@@ -944,6 +950,8 @@ export type MySharedFolder = {
   from_outside?: boolean
   /** never changes */
   id: string
+  /** the caller has access as a member of the folder above */
+  inherited?: boolean
   /** only in content searches */
   match?: SearchMatch
   /** read, write or manage */
@@ -951,6 +959,8 @@ export type MySharedFolder = {
   /** according to the client's clock */
   modified?: string
   name: string
+  /** it is inside another shared folder, whose usage and quota are given */
+  nested?: boolean
   /** the member has not marked the folder as seen yet */
   new?: boolean
   /** only in listings and searches that request it */
@@ -965,6 +975,8 @@ export type MySharedFolder = {
   path?: string
   /** bytes; absent: unlimited */
   quota?: number
+  /** it is nested, and has only its own members */
+  restricted?: boolean
   /** the entry is a shared folder */
   shared?: boolean
   /** bytes of the newest version */
@@ -1116,6 +1128,8 @@ export type RemainingAccess = {
   folder: string
   /** the group that gives the access; absent: it was given to the user directly */
   group?: string
+  /** instead, it comes from the folder above */
+  inherited?: boolean
   /** read, write or manage */
   may: string
   /** the name it was created with */
@@ -1271,11 +1285,13 @@ export type SettingsChange = {
 
 /** ShareFolderRequest creates a shared folder. */
 export type ShareFolderRequest = {
-  /** instead of Name: id of a private folder to convert, keeping ids, versions and links */
+  /** instead of Name: id of a folder that the caller owns or manages; it keeps its ids, versions and links */
   folder?: string
   /** in addition to the caller, who becomes a manager */
   members?: FolderMember[]
   name?: string
+  /** for a folder inside a shared one: whether it has only its own members, among them the caller; absent: unchanged */
+  restricted?: boolean
 }
 
 /** ShareFolderResponse is a folder that was shared. */
