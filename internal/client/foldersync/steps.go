@@ -240,6 +240,9 @@ func (e *engine) reportLeftShared(item syncItem) {
 		return
 	}
 	for ancestor := parent; ancestor.ID != 0; ancestor = e.Get(ancestor.On[remote].Parent) {
+		if ancestor.Drive.Shared && isWithin(e.path(local, item.ID), e.path(local, ancestor.ID)) {
+			return // it is now in a subfolder with members of its own
+		}
 		if ancestor.Drive.Shared {
 			notice := newNotice(i18n.Key("desktop.notice.left_shared"),
 				"name", e.path(remote, item.ID), "folder", e.displayPath(ancestor.ID))

@@ -41,6 +41,8 @@ type saveLog struct {
 	// of one size that were saved in the same second to be equal.
 	filesOnly bool
 	padding   atomic.Int64
+
+	nests bool // the worker with a team shares and restricts subfolders
 }
 
 // record counts an operation, with the content that it saved ("" for none) and the contents that it discarded.
@@ -64,9 +66,10 @@ type worker struct {
 	saves         *saveLog
 	hasSmallDisk  bool // the client's disk can be filled
 	diskFull      bool
-	roams         bool  // the client changes networks
-	team          *team // if set, the worker changes its own access and the quota
-	davOperations int   // number of successful WebDAV operations
+	roams         bool     // the client changes networks
+	team          *team    // if set, the worker changes its own access and the quota
+	nested        []string // the subfolders that it has shared
+	davOperations int      // number of successful WebDAV operations
 }
 
 func (w *worker) randomName() string { return string(rune('a' + w.IntN(5))) }
@@ -241,6 +244,9 @@ func (w *worker) contents(e api.DriveEntry) (texts []string) {
 		return []string{content.String()}
 	}
 	for inner, err := range w.drive.List(w.t.Context(), e.ID) {
+		if w.expects(driveapi.Status(err)) { // the folder is being shared, and then cannot be deleted either
+			break
+		}
 		must.OK(w.t, err)
 		texts = append(texts, w.contents(inner)...)
 	}
@@ -275,9 +281,14 @@ func (w *worker) apiOperation() {
 
 	if err == nil {
 		w.saves.record(content, oldContent...)
-	} else if status := driveapi.Status(err); status/100 != 4 && status != http.StatusInsufficientStorage {
+	} else if status := driveapi.Status(err); status/100 != 4 && !w.expects(status) {
 		w.t.Error(err)
 	}
+}
+
+// expects reports whether a server error is part of the workload.
+func (w *worker) expects(status int) bool {
+	return status == http.StatusInsufficientStorage || w.saves.nests && status == http.StatusServiceUnavailable
 }
 
 // randomDAVPath returns a path with one to three components below the synced folder.
@@ -301,7 +312,7 @@ func (w *worker) davRequest(method, relPath, body string, header ...string) (*ht
 	defer resp.Body.Close()
 	got, err := io.ReadAll(resp.Body)
 	must.OK(w.t, err)
-	if resp.StatusCode >= 500 && resp.StatusCode != http.StatusInsufficientStorage {
+	if resp.StatusCode >= 500 && !w.expects(resp.StatusCode) {
 		w.t.Errorf("%s %s: %s", method, relPath, resp.Status)
 	}
 	return resp, string(got)
@@ -372,6 +383,21 @@ func (w *worker) changeCircumstances() {
 		w.team.letBob("read")
 	case choice < 18 && w.team != nil:
 		w.team.setQuota("1B")
+	case choice < 40 && w.team != nil && w.saves.nests:
+		w.nestRandomFolder()
+	}
+}
+
+// nestRandomFolder gives one of the worker's folders members of its own. It may hide it from the worker until endFaults.
+func (w *worker) nestRandomFolder() {
+	relPath, _ := filepath.Rel(w.dir, filepath.Dir(w.randomPath(preferExisting)))
+	folder, err := w.team.ann.drive.Stat(w.t.Context(), w.team.id, relPath)
+	if err != nil || !folder.Folder || folder.ID == w.team.id {
+		return
+	}
+	restricted := w.IntN(2) == 0
+	if w.team.tryNest(folder.ID, restricted) == nil { // it may have been deleted meanwhile
+		w.nested = append(w.nested, folder.ID)
 	}
 }
 
@@ -397,6 +423,9 @@ func (w *worker) endFaults() {
 	if w.team != nil {
 		w.team.letBob("write")
 		w.team.setQuota("none")
+	}
+	for _, id := range w.nested {
+		must.OK(w.t, w.team.tryNest(id, false))
 	}
 	w.diskFull = false
 	must.OK(w.t, os.RemoveAll(w.fillerPath()))
