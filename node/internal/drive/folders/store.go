@@ -6,6 +6,7 @@ import (
 	"io"
 	"mime"
 	"path"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 
@@ -178,7 +179,7 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 	if err != nil {
 		return err
 	}
-	if t.DriveID != nv.driveID {
+	if !slices.Contains(drivetree.Enclosing(tx, t.DriveID), nv.driveID) { // a subfolder may have got members meanwhile
 		return fmt.Errorf("%q: %w: its folder is now in a different drive", r.Path, apitypes.ErrChanged)
 	}
 	if err := chargeQuota(tx, t.DriveID, nv.uploaded.Content.Root); err != nil {

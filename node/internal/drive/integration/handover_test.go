@@ -91,8 +91,8 @@ func TestSharingExistingFolderPreservesContents(t *testing.T) {
 		t.Errorf("a colleague can see a file that was deleted before sharing: %v", err)
 	}
 
-	// None of these entries can become another shared folder.
-	for _, folder := range []string{shared.Parent, inner.ID, private.ID, api.DriveTop, api.DriveAttachments} {
+	// None of these entries can become a shared folder.
+	for _, folder := range []string{private.ID, api.DriveTop, api.DriveAttachments} {
 		err := ann.Call(ctx, driveapi.Request{Method: http.MethodPost, Path: "shared"},
 			api.ShareFolderRequest{Folder: folder}, &shared)
 		if driveapi.Status(err) != http.StatusConflict {

@@ -346,3 +346,17 @@ func TestFoldersAreNotNestedWhileANodeIsOlder(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestUploadSurvivesTheSharingOfItsSubfolder(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	d := newDepartment(t, n)
+	share := sync.OnceFunc(func() { d.share(false, d.cat) })
+	content := io.MultiReader(strings.NewReader("long "), nodetest.ReaderFunc(func([]byte) (int, error) {
+		share()
+		return 0, io.EOF
+	}), strings.NewReader("upload"))
+	stored := must.Value[api.DriveEntry](t)(n.Folders.Store(t.Context(), d.bob.Caller(), api.StoreRequest{In: d.salaries, Path: "film"}, content))
+	nodetest.WantEqual(t, "content", string(nodetest.VersionOf(t, d.cat.Client, stored)), "long upload")
+	nodetest.WantNoMiscounts(t, n)
+}

@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -354,6 +355,13 @@ func checkWriteAccess(tx authz.Reader, upload drive.Incoming) error {
 		return driveview.ErrReadOnly
 	}
 	destination := drivetree.Resource{Drive: upload.Owner, ID: upload.Folder}
+	current := authz.AccountID(upload.Folder) // if it is the root of a shared folder
+	if e, err := drivetree.FindAny(tx, upload.Folder); err == nil {
+		current = e.Drive
+	}
+	if slices.Contains(drivetree.Enclosing(tx, current), upload.Owner) { // a subfolder may have been restricted meanwhile
+		destination.Drive = current
+	}
 	return driveview.Entry{Right: drivetree.ContentRight(tx, upload.Account, destination)}.Require(drivetree.Write)
 }
 
