@@ -25,8 +25,8 @@ existing link to the file.
 A link to one of your own files serves the newest version. A link to a file in a
 shared folder serves the version that was current when the link was created. A link
 to a folder serves whatever the folder contains when the link is opened, including
-files that other members add later. It omits shared folders inside it, and the
-files that outsiders have uploaded there.
+files that other members add later. It omits shared folders inside it that have only
+their own members, and the files that outsiders have uploaded there.
 
 With --share-to, the link is posted to a chat channel or room that you or your
 organisation have set up. Each call creates a separate link, so revoking one does
