@@ -1,12 +1,14 @@
 package folders
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -26,7 +28,17 @@ func (f *Folders) reportDeletionImpact(
 	// Collect the deleted entries and their descendants.
 	var ids []authz.FileID
 	drives := map[authz.AccountID]bool{}
+	tops := slices.Clone(deleted)
 	for _, e := range deleted {
+		nested, err := nestedWithin(tx, e)
+		if err != nil {
+			return err
+		}
+		for _, drive := range nested {
+			tops = append(tops, driveview.SharedRoot(drive))
+		}
+	}
+	for _, e := range tops {
 		files, folders, complete, err := drivetree.CollectSubtree(tx, e, maxImpactFiles-len(ids))
 		if err != nil {
 			return err
@@ -70,7 +82,7 @@ func (f *Folders) reportDeletionImpact(
 		return err
 	}
 	for drive := range drives {
-		if err := addMembers(drivetree.Grantees(tx, drive)); err != nil {
+		if err := cmp.Or(addMembers(drivetree.Grantees(tx, drive)), addMembers(drivetree.InheritedGrantees(tx, drive))); err != nil {
 			return err
 		}
 	}

@@ -129,6 +129,9 @@ func TestRestrictedSubfolderIsHiddenEverywhere(t *testing.T) {
 		"search": func(e nodetest.Employee) any {
 			return must.Value[api.SearchResult](t)(e.Search(ctx, api.SearchRequest{Words: "a"}))
 		},
+		"ranked search": func(e nodetest.Employee) any {
+			return must.Value[api.SearchResult](t)(e.Search(ctx, api.SearchRequest{Words: "salaries", Content: true}))
+		},
 		"folders": func(e nodetest.Employee) any { return must.Value[api.MyShared](t)(e.Shared(ctx)) },
 		"feed": func(e nodetest.Employee) any {
 			return must.Value[api.DriveChanges](t)(e.Changes(ctx, cursor, 0)).Changes
@@ -273,7 +276,8 @@ func TestNestedFolderIsDeletedLikeAnySubfolder(t *testing.T) {
 	wantStatus(t, "Cat deletes her entry", tryStep(d.cat, api.DriveStep{Delete: d.salaries}), http.StatusConflict)
 
 	for _, id := range []string{d.salaries, d.year} {
-		d.ann.Apply(api.DriveStep{Delete: id})
+		impact := must.Value[api.BatchResult](t)(d.ann.BatchUpdate(ctx, api.DriveStep{Delete: id}))
+		nodetest.WantEqual(t, "affected links and members", fmt.Sprint(impact.Links, impact.Members), "1 [bob@example.org cat@example.org]")
 		d.cat.WantDrive()
 		nodetest.WantEqual(t, "search", len(must.Value[api.SearchResult](t)(d.ann.Search(ctx, api.SearchRequest{Words: "pay"})).Entries), 0)
 		nodetest.WantEqual(t, "the link works", nodetest.FetchLink(t, link) == "pay", false)

@@ -79,8 +79,11 @@ func (s *Service) eachItem(tx *replication.Tx, drive authz.AccountID, visit func
 			c.add(it)
 		}
 	}
-	s.catalogs.put(drive, c)
-	return nil
+	isMoving, err := drivetree.IsMovingEntries(tx, drive)
+	if !isMoving { // entries leave for a nested folder without a change in this feed
+		s.catalogs.put(drive, c)
+	}
+	return err
 }
 
 // update applies the change feed to a copy of the items. It returns false if the drive must be read again, such as after a
