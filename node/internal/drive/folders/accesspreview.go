@@ -303,7 +303,8 @@ func (p *preview) compareSubtree(top drivetree.Entry) error {
 	if top.Folder && p.compared[top.ID] {
 		return nil
 	}
-	entries, complete, err := p.before.view.subtree(top, maxImpactFiles-len(p.compared))
+	const withRestricted = true // their own links stop working in the trash
+	entries, complete, err := p.before.view.subtree(top, maxImpactFiles-len(p.compared), withRestricted)
 	if err != nil {
 		return err
 	}

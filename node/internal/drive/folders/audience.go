@@ -127,7 +127,7 @@ func (tx *Tx) omittedInside(e drivetree.Entry) (_ []audience.Omission, complete 
 	if e.Shared != "" {
 		e = driveview.SharedRoot(e.Shared)
 	}
-	entries, complete, err := tx.view.subtree(e, maxImpactFiles)
+	entries, complete, err := tx.view.subtree(e, maxImpactFiles, false)
 	if err != nil {
 		return nil, false, err
 	}
@@ -135,12 +135,13 @@ func (tx *Tx) omittedInside(e drivetree.Entry) (_ []audience.Omission, complete 
 	return omissions, complete, err
 }
 
-// subtree returns top and up to limit of its descendants, breadth-first. Of shared folders, it enters only those that count
-// as part of their parent. It includes all mount points, even beyond the limit.
-func (v view) subtree(top drivetree.Entry, limit int) (entries []drivetree.Entry, complete bool, err error) {
+// subtree returns top and up to limit of its descendants, breadth-first. Of shared folders, it enters only the nested ones,
+// and restricted ones only if withRestricted is set. It includes all mount points, even beyond the limit.
+func (v view) subtree(top drivetree.Entry, limit int, withRestricted bool) (entries []drivetree.Entry, complete bool, err error) {
 	entries = []drivetree.Entry{top}
 	for i := 0; i < len(entries); i++ {
-		if !entries[i].Folder || entries[i].Shared != "" && !drivetree.IsOpenSubfolder(v.Tx, entries[i]) {
+		enters := entries[i].Shared == "" || withRestricted && entries[i].Drive != v.Account || drivetree.IsOpenSubfolder(v.Tx, entries[i])
+		if !entries[i].Folder || !enters {
 			continue
 		}
 		folder := entries[i].Resource()
