@@ -96,7 +96,9 @@ func putOrAmendHold(tx *replication.Tx, h drive.Hold) error {
 // releaseHold releases the hold on a drive, and then those that shared folders inherited from it. In that order, a
 // folder that is being shared at this moment cannot inherit the hold unnoticed.
 func (a Admin) releaseHold(ctx context.Context, id authz.AccountID, name string) error {
-	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error { return checkHoldNotOnPredecessor(tx, id, name) })
+	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		return cmp.Or(checkHoldNotOnPredecessor(tx, id, name), checkHoldNotFurtherOut(tx, id))
+	})
 	if err != nil {
 		return err
 	}
@@ -151,6 +153,21 @@ func checkHoldNotOnPredecessor(tx authz.Reader, id authz.AccountID, name string)
 		}
 	}
 	return err
+}
+
+// checkHoldNotFurtherOut fails for a nested folder that is held only because a shared folder around it is.
+func checkHoldNotFurtherOut(tx authz.Reader, id authz.AccountID) error {
+	for _, folder := range drivetree.Enclosing(tx, id) {
+		_, held, err := drive.LoadHold(tx, folder)
+		if err != nil || held && folder == id {
+			return err
+		}
+		if held {
+			return errhint.Add(errkind.Invalidf("the hold is on a shared folder that contains %s", id),
+				fmt.Sprintf(`release it with "valise hold --release %s"`, folder))
+		}
+	}
+	return nil
 }
 
 // markInherited sets Origin on inherited holds that lack it, because an older version of Valise created them. Such
