@@ -265,7 +265,15 @@ valise cluster folders --quota 200GiB FOLDER-ID`,
 
 		t := c.Table("ID", "NAME", "USED", "MEMBERS")
 		for _, f := range resp.Folders {
-			members := strings.Join(f.Members, ", ")
+			members, used := strings.Join(f.Members, ", "), cli.FormatUsage(f.Stored, f.Quota)
+			if f.Inside != "" {
+				used = "part of " + f.Inside
+				access := "inherited"
+				if f.Restricted {
+					access = "restricted"
+				}
+				members = strings.TrimSuffix(access+"; "+members, "; ")
+			}
 			if len(f.Waiting) > 0 {
 				members += "; invited: " + strings.Join(f.Waiting, ", ")
 			}
@@ -276,7 +284,7 @@ valise cluster folders --quota 200GiB FOLDER-ID`,
 			if f.Left != nil {
 				members = "no members since " + f.Left.Local().Format("2006-01-02")
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", f.ID, f.Name, cli.FormatUsage(f.Stored, f.Quota), members)
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", f.ID, f.Name, used, members)
 		}
 		return t.Flush()
 	},
