@@ -30,6 +30,15 @@ func Relocate(tx Tx, id authz.FileID, to drivetree.Location, nextVersion uint32,
 	return 0, err
 }
 
+// NestAt is drivetree.NestAt, and also moves the folder's usage to the outermost folder.
+func NestAt(tx Tx, id, entryID authz.FileID, restricted bool, actor drivetree.Actor) error {
+	if err := drivetree.NestAt(tx, id, entryID, restricted, actor); err != nil {
+		return err
+	}
+	moveUsageOutwards(tx, authz.AccountID(id))
+	return nil
+}
+
 // prepareTransfer removes what ties a file to its present drive: its listing among the attachments, and the version
 // that an offboarded user's links serve.
 func prepareTransfer(tx Tx, id authz.FileID) error {

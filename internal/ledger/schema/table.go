@@ -169,7 +169,7 @@ var table = map[string][]Kind{
 		{"nzm", 3, Dropped, Unwatched, "history mark"},
 		{"nzo", 3, Dropped, Unwatched, "oldest history mark"},
 		{"nzr", 1, Dropped, Unwatched, "declared rollback"},
-		{"tN", 4, Restored, Unwatched, "nested folders by parent"},
+		{"tN", 4, Restored, Watched, "nested folders by parent"},
 		{"tY", 4, Restored, Unwatched, "progress of a handover in the trash"},
 		{"ta", 1, Restored, Unwatched, "WebDAV properties"},
 		{"tb", 3, Restored, Unwatched, "shared folders by group"},

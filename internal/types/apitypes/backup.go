@@ -126,6 +126,8 @@ type ReplayDetails struct {
 	LostSenders int `json:"lost_senders,omitempty"` // number of their senders whose accounts were created after it too
 
 	Undeleted []string `json:"undeleted,omitempty"` // files and accounts whose permanent deletion was not repeated
+
+	Unrestricted []string `json:"unrestricted,omitempty"` // folders whose restriction could not be repeated
 }
 
 // UnlockRequest unlocks a link that a restore has locked.

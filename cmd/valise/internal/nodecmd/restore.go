@@ -397,6 +397,13 @@ Add users to a group with "valise group --add", and assign a manager with "valis
 `,
 			strings.Join(r.Details.Unshared, "\n  "))
 	}
+	if len(r.Details.Unrestricted) > 0 {
+		fmt.Fprintf(c.Stdout, `These folders were restricted after the backup, but have the members of the folder above again:
+  %s
+A manager should restore them from the trash if necessary, and restrict them.
+`,
+			strings.Join(r.Details.Unrestricted, "\n  "))
+	}
 }
 
 // printReplayedLinks lists links under a heading. It prints nothing if there are none.

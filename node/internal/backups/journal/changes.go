@@ -3,6 +3,7 @@ package journal
 import (
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -253,6 +254,11 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 	case e.SharedFolder != "":
 		c.sharedFolderStates[authz.AccountID(e.SharedFolder)] = e
 		c.noteExisting(sharedFolders, e.SharedFolder)
+		if e.Nested != nil {
+			mount := e.Nested.location
+			mount.ID = mountID(tx, mount.ID)
+			return c.addLocation(tx, mount)
+		}
 	case e.SharedFile != "":
 		c.sharedFileStates[e.SharedFile] = e
 	case e.Group != "":
@@ -264,6 +270,7 @@ func (c *changes) addState(tx *replication.Tx, e Entry) error {
 		c.survivors[e.Survivors.Content] = e.Survivors.Files
 	case e.Holds != nil:
 		c.holds, err = c.holdsIn(tx, e.Holds)
+		c.holds = slices.DeleteFunc(c.holds, func(h hold) bool { return h.Substitute })
 	case e.Inventory != nil:
 		c.inventories[e.Inventory.Kind] = c.namesIn(tx, *e.Inventory)
 	case e.Setting != nil:

@@ -70,6 +70,9 @@ type Entry struct {
 	Inventory    *inventory                 `json:"inventory,omitempty"`
 	Setting      *setting                   `json:"setting,omitempty"`
 
+	// Nested is set if SharedFolder is inside another. Older releases restore it as a separate folder, with only Members.
+	Nested *nesting `json:"nested,omitempty"`
+
 	// Newest accompanies the Location of a file that has had several versions. Older releases do not write it, so an Edited
 	// line says with TracksVersions that its absence means an unchanged file.
 	Newest         *newestVersion `json:"newest,omitempty"`
@@ -157,6 +160,12 @@ func (l location) inTree() drivetree.Location {
 	return drivetree.Location{Drive: l.Drive, Parent: l.Parent, DeletedFrom: l.DeletedFrom, Deleted: l.Deleted}
 }
 
+// A nesting is the location of a nested folder in its parent.
+type nesting struct {
+	location
+	Restricted bool `json:"restricted,omitempty"`
+}
+
 // survivors are the files that still have some content after another file lost it.
 type survivors struct {
 	Content drive.RootDigest `json:"content"`
@@ -169,6 +178,8 @@ type hold struct {
 	Drive  authz.AccountID `json:"drive"`
 	Since  time.Time       `json:"since"`
 	Origin authz.AccountID `json:"origin,omitempty"`
+	// Substitute repeats the hold of an enclosing folder for older releases, which restore a nested folder outside it.
+	Substitute bool `json:"substitute,omitempty"`
 }
 
 // An inventory lists the digests of the names of all records of one kind. A record that a backup has and the

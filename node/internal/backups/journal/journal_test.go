@@ -146,6 +146,12 @@ func TestGoldenJournal(t *testing.T) {
 			Content: "cc", Versions: []drive.RootDigest{"aa", "bb"}, Kept: "bb",
 		}}}},
 		{"journal-2-displaced.txt", 2, []Entry{{Index: 100, Location: &location{ID: "file", Drive: "team", Parent: "folder", Displaced: true}}}},
+		{"journal-2-nested.txt", 2, []Entry{
+			{Index: 100, SharedFolder: "salaries", Members: map[string]drivetree.Right{"ab": drivetree.Manage}, Nested: &nesting{
+				location: location{ID: "salaries", Drive: "team", Parent: "folder"}, Restricted: true,
+			}},
+			{Index: 101, Holds: []hold{{Drive: "team"}, {Drive: "salaries", Origin: "team", Substitute: true}}},
+		}},
 		{"journal-2-substitute.txt", 2, withSubstitute(
 			Entry{LinkFiled: &filing.Record{Grant: "0001", From: "file", To: "copy", Number: 1, By: "account", IsFirst: true}},
 			Entry{LinkMoved: &linkMove{Grant: "0001", From: "file", To: "copy"}},
@@ -158,7 +164,7 @@ func TestGoldenJournal(t *testing.T) {
 		if diff := cmp.Diff(string(stored), string(encodeJournal(golden.version, golden.entries))); diff != "" {
 			t.Errorf("%s is encoded differently (-stored +now):\n%s", golden.name, diff)
 		}
-		if diff := cmp.Diff(golden.entries, readAll(t, stored), cmp.AllowUnexported(replication.Unknown{})); diff != "" {
+		if diff := cmp.Diff(golden.entries, readAll(t, stored), cmp.AllowUnexported(replication.Unknown{}, nesting{})); diff != "" {
 			t.Errorf("%s is decoded differently (-want +got):\n%s", golden.name, diff)
 		}
 	}

@@ -60,7 +60,7 @@ func isUndone(tx *replication.Tx, e Entry) (bool, error) {
 	return wouldDelete(tx, e)
 }
 
-func isSharedFolder(tx *replication.Tx, id string) bool {
+func isSharedFolder(tx authz.Reader, id string) bool {
 	_, exists := tx.Get(append(drivetree.SharedPrefix(), id...))
 	return exists
 }

@@ -62,10 +62,12 @@ func (n *newHistory) entrySubjects(tx *replication.Tx, key, value []byte) ([]Ent
 	e, _, err := drivetree.DecodeEntry(key, value)
 	lines := []Entry{{Location: &location{ID: e.ID}}, {SharedFile: e.ID}, {SharedFolder: string(e.Drive)}}
 	for err == nil && n.parents[e.Parent] == "" {
-		e, err = drivetree.FindAny(tx, e.Parent)
+		folder := e.Parent
+		e, err = drivetree.FindAny(tx, mountID(tx, folder))
 		if err == nil {
+			n.parents[folder] = e.Drive
 			n.parents[e.ID] = e.Drive
-			lines = append(lines, Entry{SharedFolder: string(e.ID)})
+			lines = append(lines, Entry{SharedFolder: string(folder)}, Entry{SharedFolder: string(e.Drive)})
 		}
 	}
 	if errors.Is(err, drivetree.ErrNotFound) { // the top of the drive

@@ -47,8 +47,8 @@ func (c *changes) outdatedEntries(tx authz.Reader, match func(lostVersion) bool)
 		}
 		for outdated && !entries[id] {
 			entries[id] = true
-			e, err := drivetree.FindAny(tx, id)
-			if errors.Is(err, drivetree.ErrNotFound) {
+			e, err := drivetree.FindAny(tx, mountID(tx, id))
+			if errors.Is(err, drivetree.ErrNotFound) || e.Shared != "" && !drivetree.IsOpenSubfolder(tx, e) {
 				break
 			}
 			if err != nil {

@@ -25,7 +25,7 @@ const restoredFolderName = "Restored folder"
 // A plan lists the changes to the folder tree that are needed to replay the revocation journal onto a restored backup,
 // in the order in which they must be made. "Final" and "at the end" refer to the time of the journal's last line.
 type plan struct {
-	linksToRevoke   []authz.FileID // shared folders whose links would serve files that they never served
+	linksToRevoke   []authz.FileID // folders whose links would serve files that they never served
 	newDrives       []drivetree.SharedFolder
 	moves           []move // each folder comes before its contents
 	foldersToDetach []detachedFolder
@@ -33,6 +33,10 @@ type plan struct {
 
 	// olderFiles will show content that they no longer showed at the end. Each maps to the drive that has it in the ledger.
 	olderFiles map[authz.FileID]authz.AccountID
+	// inheritedFrom has drivetree.InheritedFrom for each of those drives, before any move.
+	inheritedFrom map[authz.AccountID][]authz.AccountID
+	// becomesNested has the foldersToDetach that stay in a shared folder, and whether they are restricted.
+	becomesNested map[authz.FileID]bool
 }
 
 // A move relocates an entry, or creates a folder that the backup lacks.
@@ -42,9 +46,11 @@ type move struct {
 	create bool
 	// carried is set for an entry that stays in its folder, and changes drives with it.
 	carried bool
+	// nest makes the created folder the entry of the shared folder with the same ID.
+	nest, restricted bool
 }
 
-// A detachedFolder is the entry of a private folder that became a shared folder with the same id.
+// A detachedFolder is the entry of a folder that became a shared folder with the same id.
 type detachedFolder struct{ drivetree.Entry }
 
 func (f detachedFolder) drive() authz.AccountID { return authz.AccountID(f.ID) }
@@ -91,7 +97,11 @@ type planner struct {
 func newPlanner(tx *replication.Tx, c *changes, now time.Time) *planner {
 	p := &planner{
 		changes: c, tx: tx, now: now,
-		plan:                  plan{olderFiles: map[authz.FileID]authz.AccountID{}},
+		plan: plan{
+			olderFiles:    map[authz.FileID]authz.AccountID{},
+			inheritedFrom: map[authz.AccountID][]authz.AccountID{},
+			becomesNested: map[authz.FileID]bool{},
+		},
 		becomesShared:         map[authz.FileID]bool{},
 		revertedFiles:         map[authz.FileID]bool{},
 		folderHasLink:         map[authz.FileID]bool{},
@@ -117,11 +127,17 @@ func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 	}
 	treeMayChange := len(p.locations) > 0 || len(p.becomesShared) > 0 ||
 		len(p.revertedFiles) > 0 || len(p.deletedFolders) > 0 || len(p.deletedAccounts) > 0
+	for _, line := range p.sharedFolderStates {
+		treeMayChange = treeMayChange || line.Nested != nil
+	}
 	if treeMayChange {
 		p.planAllEntries()
 	}
 	p.planCopies(copiedVersions)
 	p.findOlderVersions()
+	for _, origin := range p.olderFiles {
+		p.inheritedFrom[origin] = drivetree.InheritedFrom(tx, origin)
+	}
 	return p.plan, p.err
 }
 
@@ -133,9 +149,12 @@ func (p *planner) planAllEntries() {
 		// Shared is set on an entry that only points to a shared folder, and so has no contents of its own.
 		if entry.Folder && entry.Shared == "" {
 			p.planFolder(entry.ID)
-		} else {
+		} else if !isMount(p.tx, entry) {
 			p.planEntry(entry)
 		}
+	}
+	for _, id := range sharedFolders.names(p.tx) {
+		p.planDrive(authz.AccountID(id))
 	}
 }
 
@@ -167,7 +186,7 @@ func (p *planner) outlivedOwner(e drivetree.Entry, final drivetree.Location) boo
 	return deleted && deletion.Index == 0 && !e.Folder
 }
 
-// planNewlyShared finds the private folders that were shared after the backup.
+// planNewlyShared finds the folders that were shared after the backup.
 //
 // Sharing one again is safe only if we know which files had been moved out of it first. A version 1 journal (whose
 // lines have no index) does not record that, and if the cluster is back in service, the owner may have added private
@@ -176,7 +195,8 @@ func (p *planner) planNewlyShared() {
 	for _, id := range slices.Sorted(maps.Keys(p.sharedFolderStates)) {
 		line := p.sharedFolderStates[id]
 		e, found := p.findEntry(authz.FileID(id))
-		if !found || !e.Folder {
+		_, deleted := p.deletedFolders[e.ID]
+		if !found || !e.Folder || deleted && line.Nested != nil {
 			continue
 		}
 		safeToShare := p.mayGrantAccess(line) && line.Index > 0
@@ -285,7 +305,7 @@ func (p *planner) rootZone(loc drivetree.Location) (zone, bool) {
 	case loc.Parent == drivetree.Top || loc.Parent == drivetree.Attachments:
 		return zone{drive: loc.Drive, linkedFolders: p.appendIfLinked(nil, loc.Parent)}, true
 	case p.isSharedTop(loc):
-		return zone{drive: authz.AccountID(loc.Parent), linkedFolders: p.appendIfLinked(nil, loc.Parent)}, true
+		return p.finalTopZone(authz.AccountID(loc.Parent)), true
 	}
 	return zone{}, false
 }
@@ -319,7 +339,7 @@ func (p *planner) findLinkedFoldersInLedger(e drivetree.Entry) []authz.FileID {
 
 	p.linkedFoldersInLedger[parent] = nil // ends a cycle through the trash
 	var linkedFolders []authz.FileID
-	if folder, found := p.findEntry(parent); found {
+	if folder, found := p.findEntry(mountID(p.tx, parent)); found && (folder.Shared == "" || drivetree.IsOpenSubfolder(p.tx, folder)) {
 		linkedFolders = p.findLinkedFoldersInLedger(folder)
 	}
 	linkedFolders = p.appendIfLinked(linkedFolders, parent)
@@ -342,7 +362,7 @@ func (p *planner) finalLocationOf(id authz.FileID) (drivetree.Location, bool) {
 	if _, deleted := p.deletedFolders[id]; deleted {
 		return drivetree.Location{}, false
 	}
-	if e, found := p.findEntry(id); found {
+	if e, found := p.findEntry(mountID(p.tx, id)); found {
 		return p.finalLocation(e), true
 	}
 	loc, known := p.locations[id]
@@ -384,7 +404,7 @@ func (p *planner) planFolder(id authz.FileID) (zone, bool) {
 		return z, true
 	}
 	if p.becomesShared[id] {
-		return p.rootZone(drivetree.Location{Parent: id})
+		return p.planDrive(authz.AccountID(id))
 	}
 	if p.inProgress[id] {
 		return zone{}, false
@@ -422,6 +442,9 @@ func (p *planner) placeOrCreateFolder(id authz.FileID) (zone, bool) {
 func (p *planner) parentZone(e drivetree.Entry) (zone, bool) {
 	if z, known := p.plannedZones[e.Parent]; known {
 		return z, true
+	}
+	if p.isSharedTop(e.Location()) {
+		return p.planDrive(authz.AccountID(e.Parent))
 	}
 	if z, isRoot := p.rootZone(e.Location()); isRoot {
 		return z, true
@@ -471,10 +494,7 @@ func (p *planner) planEntry(e drivetree.Entry) (zone, bool) {
 	}
 
 	// A link may serve the entry only if it did so both in the backup and at the end.
-	allowedLinkedFolders := slices.DeleteFunc(slices.Clone(p.findLinkedFoldersInLedger(e)), func(folder authz.FileID) bool {
-		return !slices.Contains(final.linkedFolders, folder)
-	})
-	to, z := p.destination(loc, allowedLinkedFolders)
+	to, z := p.destination(loc, intersection(p.findLinkedFoldersInLedger(e), final.linkedFolders))
 	p.moves = append(p.moves, move{id: e.ID, to: to})
 	return z, true
 }
@@ -508,7 +528,7 @@ func (p *planner) keepInFolder(e drivetree.Entry, zoneIfUnmoved zone) zone {
 // may serve it: the backup may have a version of it that other links never served.
 func (p *planner) destination(loc drivetree.Location, allowedLinkedFolders []authz.FileID) (drivetree.Location, zone) {
 	if final := p.finalZone(loc); final.inTrash() {
-		p.ensureDrive(final.drive, restoredFolderName)
+		p.planDrive(final.drive)
 		if final.trashedAt.Before(p.now) {
 			final.trashedAt = p.now // the owner gets the full retention period to recover it
 		}
@@ -526,11 +546,11 @@ func (p *planner) destination(loc drivetree.Location, allowedLinkedFolders []aut
 
 	to, z := p.closestSafeFolder(loc, allowedLinkedFolders)
 
-	// No place in a shared folder escapes a link to its top, so such a link is revoked unless it is allowed.
-	top := drivetree.SharedTop(z.drive)
-	exposesEntry := slices.Contains(z.linkedFolders, top) && !slices.Contains(allowedLinkedFolders, top)
-	if exposesEntry && !slices.Contains(p.linksToRevoke, top) {
-		p.linksToRevoke = append(p.linksToRevoke, top)
+	// No place in a shared folder escapes a link to its top or above it, so such a link is revoked unless it is allowed.
+	for _, folder := range z.linkedFolders {
+		if folder != drivetree.Top && !slices.Contains(allowedLinkedFolders, folder) && !slices.Contains(p.linksToRevoke, folder) {
+			p.linksToRevoke = append(p.linksToRevoke, folder)
+		}
 	}
 	return to, z
 }
@@ -539,9 +559,8 @@ func (p *planner) destination(loc drivetree.Location, allowedLinkedFolders []aut
 // A link to a whole shared folder cannot be avoided, and does not count.
 func (p *planner) closestSafeFolder(loc drivetree.Location, allowedLinkedFolders []authz.FileID) (drivetree.Location, zone) {
 	owner := p.finalZone(loc).drive
-	p.ensureDrive(owner, restoredFolderName)
-	top := drivetree.Location{Drive: owner, Parent: topOf(p.tx, owner)}
-	allowedLinkedFolders = append(slices.Clip(allowedLinkedFolders), top.Parent)
+	topZone, _ := p.planDrive(owner)
+	allowedLinkedFolders = slices.Concat(allowedLinkedFolders, topZone.linkedFolders)
 	isSafe := func(z zone) bool {
 		return z.drive == owner && !z.inTrash() && isSubset(z.linkedFolders, allowedLinkedFolders)
 	}
@@ -567,7 +586,7 @@ func (p *planner) closestSafeFolder(loc drivetree.Location, allowedLinkedFolders
 		}
 		loc = above
 	}
-	return top, zone{drive: owner, linkedFolders: p.appendIfLinked(nil, top.Parent)}
+	return drivetree.Location{Drive: owner, Parent: topOf(p.tx, owner)}, topZone
 }
 
 func isSubset[T comparable](subset, superset []T) bool {

@@ -32,11 +32,12 @@ type replay struct {
 
 	keepDeleted bool             // see cancelDeletions
 	startIndex  uint64           // the ledger index before the first change
-	detached    []detachedFolder // private folders that became shared folders
+	detached    []detachedFolder // folders that became shared folders
 
-	olderFiles    map[authz.FileID]authz.AccountID // see plan
-	outdatedLinks map[string][]authz.FileID        // by grant, the entries that it follows and that changed after the backup
-	lostKept      map[[2]string]bool               // the grants and file names whose content at a move is not in the backup
+	olderFiles    map[authz.FileID]authz.AccountID      // see plan
+	inheritedFrom map[authz.AccountID][]authz.AccountID // see plan
+	outdatedLinks map[string][]authz.FileID             // by grant, the entries that it follows and that changed after the backup
+	lostKept      map[[2]string]bool                    // the grants and file names whose content at a move is not in the backup
 }
 
 // Replay applies a journal to a ledger. It changes nothing until it has read the whole journal. If it fails, call it
@@ -93,6 +94,7 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		{"keep moved files out of offboarded users' links", r.keepDisplaced},
 		{"restore legal holds of shared folders", r.restoreHolds},
 		{"withhold older content from new members", r.withholdMembers},
+		{"prepare restricted folders", r.prepareRestrictions},
 		{"set members of groups and shared folders", r.setMembers},
 		{"keep shared folders without members", r.keepEmptiedFolders},
 		{"revoke logins", r.restrictAccounts},
@@ -101,8 +103,8 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		{"delete versions", r.deleteVersions},
 		{"list revoked links", r.listRevoked},
 		{"delete files", r.deleteFiles},
-		{"delete folders", r.deleteFolders},
 		{"delete shared folders", r.deleteSharedFolders},
+		{"delete folders", r.deleteFolders},
 		{"delete accounts", r.deleteAccounts},
 		{"erase people from the audit log", r.erasePeople},
 		{"record retired keys and removed nodes", r.noteKeysAndNodes},

@@ -313,6 +313,7 @@ func (r *replay) removedSharedFolders(tx *replication.Tx) (removed []authz.Accou
 	}
 
 	existing := r.inventories[sharedFolders.name]
+	needed := map[authz.AccountID]bool{} // the folders that remain, and those around them
 	for folder, err := range drivetree.SharedFolders(tx) {
 		if err != nil {
 			return nil, err
@@ -321,9 +322,13 @@ func (r *replay) removedSharedFolders(tx *replication.Tx) (removed []authz.Accou
 		missing := neverCreated[folder.Drive] || notInInventory
 		if missing && !r.isLater(folder.Created, r.restored.At) && !hasFiles(tx, folder.Drive) {
 			removed = append(removed, folder.Drive)
+		} else {
+			for _, id := range drivetree.Enclosing(tx, folder.Drive) {
+				needed[id] = true
+			}
 		}
 	}
-	return removed, nil
+	return slices.DeleteFunc(removed, func(id authz.AccountID) bool { return needed[id] }), nil
 }
 
 func hasFiles(tx authz.Reader, id authz.AccountID) bool {

@@ -22,7 +22,7 @@ func (r *replay) keepDisplaced(ctx context.Context) error {
 	var exposed []authz.FileID
 	err := r.ledger.View(func(tx *replication.Tx) error {
 		for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(r.displaced)), maps.Keys(r.locations)) {
-			e, err := drivetree.FindAny(tx, id)
+			e, err := drivetree.FindAny(tx, mountID(tx, id))
 			if errors.Is(err, drivetree.ErrNotFound) {
 				continue
 			}
@@ -30,7 +30,7 @@ func (r *replay) keepDisplaced(ctx context.Context) error {
 				return err
 			}
 			if e.HandedOverIn == e.Parent && (r.displaced[id] || r.locations[id].Parent != e.Parent) {
-				exposed = append(exposed, id)
+				exposed = append(exposed, e.ID)
 			}
 		}
 		return nil

@@ -46,6 +46,11 @@ func (r *replay) cancelDeletions(ctx context.Context) error {
 	clear(r.deletedFolders)
 
 	return r.ledger.View(func(tx *replication.Tx) error {
+		for id := range r.undeleted {
+			if entry := mountID(tx, id); entry != id {
+				delete(r.locations, entry)
+			}
+		}
 		p := newPlanner(tx, r.changes, r.now)
 		for id, line := range files {
 			if e, found := p.findEntry(id); found {

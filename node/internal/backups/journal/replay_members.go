@@ -285,6 +285,10 @@ func (r *replay) setFolderMembers(ctx context.Context, grantees granteeIndex, id
 		}
 	}
 
+	if err := r.setRestricted(ctx, id); err != nil {
+		return err
+	}
+
 	// Removing the last manager promotes an editor, whose right may have to be lowered again. Repeat until stable.
 	for {
 		membersChanged, err := r.syncGroupMembers(ctx, grantees, id)
@@ -443,7 +447,7 @@ func (r *replay) setFolderRecord(tx *replication.Tx, id authz.AccountID, line En
 	}
 	// AbandonedAt is when the last member left. Setting it schedules the deletion.
 	folder.AbandonedAt = time.Time{}
-	if abandoned && !hasMembers(tx, id) {
+	if abandoned && folder.Parent == "" && !hasMembers(tx, id) {
 		folder.AbandonedAt = r.now
 	}
 

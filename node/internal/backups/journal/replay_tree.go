@@ -48,6 +48,7 @@ func (r *replay) relocate(ctx context.Context) error {
 		return err
 	}
 	r.olderFiles = p.olderFiles
+	r.inheritedFrom = p.inheritedFrom
 	return r.applyPlan(ctx, p)
 }
 
@@ -73,7 +74,11 @@ func (r *replay) applyPlan(ctx context.Context, p plan) error {
 		return err
 	}
 	for _, folder := range p.foldersToDetach {
+		restricted, isNested := p.becomesNested[folder.ID]
 		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
+			if isNested {
+				return r.nest(tx, folder.ID, restricted)
+			}
 			return drivetree.Detach(tx, folder.ID, drivetree.Actor{At: r.now})
 		})
 		if err != nil {
@@ -179,10 +184,22 @@ func (r *replay) moveOne(tx *replication.Tx, m move, version uint32) (next uint3
 	actor := drivetree.Actor{At: r.now}
 	if m.create {
 		folder := drivetree.Entry{ID: m.id, Name: restoredFolderName, Folder: true, Created: r.now, Changed: r.now}
+		if shared, err := drivetree.LoadShared(tx, authz.AccountID(m.id)); err == nil {
+			folder.Name = shared.Name
+		}
 		drivetree.CreateAt(tx, folder, m.to, actor)
+		if m.nest {
+			return 0, r.nest(tx, m.id, m.restricted)
+		}
 		return 0, nil
 	}
 	return drive.Relocate(tx, m.id, m.to, version, actor)
+}
+
+// nest turns a folder into the entry of the shared folder with the same ID.
+func (r *replay) nest(tx *replication.Tx, id authz.FileID, restricted bool) error {
+	// The entry's ID is derived, because the transaction may run twice.
+	return drive.NestAt(tx, id, substituteID(id, "entry"), restricted, drivetree.Actor{At: r.now})
 }
 
 // recreateCopy recreates a file that was copied after the backup and outlived its source. It gets the source's name.
@@ -214,7 +231,7 @@ func (r *replay) placeDetachedFolders(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if _, deleted := r.deletedFolders[folder.Parent]; deleted {
+			if _, deleted := r.deletedFolders[folder.Parent]; deleted || mountID(tx, folder.ID) != folder.ID {
 				return nil
 			}
 			actor := drivetree.Actor{At: r.now}

@@ -56,6 +56,7 @@ func sources() []source {
 		{prefix: drivetree.OffboardingPrefix(), recordLines: offboardingLines},
 		{prefix: drivetree.MergePrefix(), recordLines: mergeLines},
 		{prefix: drive.HoldPrefix(), summaryLines: holdLines},
+		{prefix: drivetree.NestedPrefix(), summaryLines: holdLines, triggerOnly: true},
 		{prefix: drive.VersionTombstonePrefix(), recordLines: deletedVersionLines},
 		{prefix: drive.FolderTombstonePrefix(), recordLines: deletedFolderLines},
 		{prefix: drive.DeletionPrefix(), recordLines: deletedFileLines},
@@ -101,7 +102,7 @@ func (s source) export(tx *replication.Tx, write func([]Entry, error) error) err
 			}
 		}
 	}
-	if s.summaryLines == nil {
+	if s.summaryLines == nil || s.triggerOnly {
 		return nil
 	}
 	return write(s.summaryLines(tx))
@@ -167,6 +168,10 @@ func linkMoveLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
 // backup that has the file has the same version in the same folder.
 func locationLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 	e, moved, err := drivetree.DecodeEntry(key, value)
+	if err == nil && isMount(tx, e) {
+		line, err := sharedFolderLine(tx, e.Shared)
+		return []Entry{line}, err
+	}
 	neverMovedFile := !e.Folder && !moved && e.Parent != drivetree.Trash
 	if err != nil || e.Shared != "" || neverMovedFile && e.Version <= 1 {
 		return nil, err
@@ -177,13 +182,14 @@ func locationLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 
 func locationLine(tx authz.Reader, e drivetree.Entry) (Entry, error) {
 	newest, err := describeVersions(tx, e)
-	return Entry{
-		Location: &location{
-			ID: e.ID, Drive: e.Drive, Parent: e.Parent, DeletedFrom: e.DeletedFrom, Deleted: e.Deleted,
-			Displaced: e.HandedOverIn != "" && e.HandedOverIn != e.Parent,
-		},
-		Newest: newest,
-	}, err
+	return Entry{Location: new(locationOf(e)), Newest: newest}, err
+}
+
+func locationOf(e drivetree.Entry) location {
+	return location{
+		ID: e.ID, Drive: e.Drive, Parent: e.Parent, DeletedFrom: e.DeletedFrom, Deleted: e.Deleted,
+		Displaced: e.HandedOverIn != "" && e.HandedOverIn != e.Parent,
+	}
 }
 
 // survivorLines lists the files that still have content that was deleted from another file. It includes the location
@@ -230,6 +236,12 @@ func sharedFolderLine(tx authz.Reader, id authz.AccountID) (Entry, error) {
 		Abandoned:    !folder.AbandonedAt.IsZero(),
 		Quota:        folder.Quota,
 	}
+	if mount, err := drivetree.FindAny(tx, folder.Entry); err == nil {
+		mount.ID = drivetree.SharedTop(id) // a replay gives the entry another ID
+		e.Nested = &nesting{location: locationOf(mount), Restricted: folder.Restricted}
+	} else if !errors.Is(err, drivetree.ErrNotFound) {
+		return e, err
+	}
 	grantees, err := drivetree.Grantees(tx, id)
 	for _, grantee := range grantees {
 		e.Members[memberDigest(grantee)] = grantee.Right
@@ -270,6 +282,13 @@ func holdLines(tx *replication.Tx) ([]Entry, error) {
 	e := Entry{Holds: []hold{}}
 	for _, h := range holds {
 		e.Holds = append(e.Holds, hold{Drive: h.Drive, Since: h.Since, Origin: h.Origin})
+	}
+	for _, h := range holds {
+		for _, id := range drivetree.NestedBelow(tx, drivetree.Resource{Drive: h.Drive, ID: drivetree.SharedTop(h.Drive)}) {
+			if !slices.ContainsFunc(e.Holds, func(listed hold) bool { return listed.Drive == id }) {
+				e.Holds = append(e.Holds, hold{Drive: id, Since: h.Since, Origin: h.Drive, Substitute: true})
+			}
+		}
 	}
 	return []Entry{e}, err
 }

@@ -34,18 +34,27 @@ func (p *planner) findOlderVersions() {
 // An olderShare is a file with older content, or a shared folder with such a file.
 type olderShare struct {
 	name     string              // for the operator
-	origin   authz.AccountID     // the drive that had the content before the replay moved anything
+	origins  []authz.AccountID   // the drives whose members could read the content before the replay moved anything
 	grantees []drivetree.Grantee // in the ledger
 	line     Entry               // with the grantees at the end, if the journal has one
 }
 
 // limit returns the right that a grantee already has to the content.
 func (s olderShare) limit(tx authz.Reader, g drivetree.Grantee) (right drivetree.Right) {
-	if g.Account != "" {
-		right = drivetree.RightOf(tx, g.Account, s.origin)
+	if g.Account != "" && slices.Contains(s.origins, g.Account) {
+		return drivetree.Manage
 	}
+	for _, origin := range s.origins {
+		member, _ := drivetree.MemberOf(tx, origin, g.Account)
+		right = max(right, member.May)
+	}
+	return max(right, rightAmong(tx, s.grantees, g))
+}
+
+// rightAmong returns the right that a list gives to a grantee, directly or through a group.
+func rightAmong(tx authz.Reader, grantees []drivetree.Grantee, g drivetree.Grantee) (right drivetree.Right) {
 	key := memberDigest(g)
-	for _, present := range s.grantees {
+	for _, present := range grantees {
 		if present.Right > right && (memberDigest(present) == key || g.Account != "" && present.Includes(tx, g.Account)) {
 			right = present.Right
 		}
@@ -87,6 +96,7 @@ func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
 	seen := map[[2]authz.AccountID]bool{}
 	for _, id := range slices.Sorted(maps.Keys(r.olderFiles)) {
 		origin := r.olderFiles[id]
+		origins := append(slices.Clone(r.inheritedFrom[origin]), origin)
 		file, err := drivetree.FindAny(tx, id)
 		if err != nil {
 			return nil, err
@@ -96,23 +106,28 @@ func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
 			return nil, err
 		}
 		name := fmt.Sprintf("the file %q (%s)", file.Name, id)
-		shares = append(shares, olderShare{name: name, origin: origin, grantees: grantees, line: r.sharedFileStates[id]})
+		shares = append(shares, olderShare{name: name, origins: origins, grantees: grantees, line: r.sharedFileStates[id]})
 
-		drives := [2]authz.AccountID{origin, file.Drive}
-		folder, err := drivetree.LoadShared(tx, file.Drive)
-		if errors.Is(err, drivetree.ErrNotFound) || seen[drives] {
-			continue
+		for id := file.Drive; isSharedFolder(tx, string(id)) && !seen[[2]authz.AccountID{origin, id}]; {
+			seen[[2]authz.AccountID{origin, id}] = true
+			folder, folderErr := drivetree.LoadShared(tx, id)
+			grantees, err := drivetree.Grantees(tx, id)
+			if err := errors.Join(folderErr, err); err != nil {
+				return nil, err
+			}
+			name := fmt.Sprintf("the shared folder %q (%s)", folder.Name, id)
+			line := r.sharedFolderStates[id]
+			shares = append(shares, olderShare{name: name, origins: origins, grantees: grantees, line: line})
+
+			if folder.Restricted && !r.staysRestricted(folder) {
+				line.Nested.Restricted = true
+				r.noteWithheld("the members of the folder above: access to %s, which stays restricted", name)
+			}
+			if r.staysRestricted(folder) {
+				break
+			}
+			id = folder.Parent
 		}
-		if err != nil {
-			return nil, err
-		}
-		seen[drives] = true
-		grantees, err = drivetree.Grantees(tx, file.Drive)
-		if err != nil {
-			return nil, err
-		}
-		name = fmt.Sprintf("the shared folder %q (%s)", folder.Name, file.Drive)
-		shares = append(shares, olderShare{name: name, origin: origin, grantees: grantees, line: r.sharedFolderStates[file.Drive]})
 	}
 	return shares, nil
 }

@@ -69,6 +69,9 @@ func Relocate(tx authz.ReadWriter, id authz.FileID, to Location, actor Actor) (E
 	if changesDrive {
 		before = prevState{}
 	}
+	if folder, _ := Nested(tx, old.Shared); changesDrive && folder.Entry == id {
+		Nest(tx, folder, to.Drive, id)
+	}
 	return writeAt(tx, rec, to, actor, before), nil
 }
 
@@ -100,5 +103,30 @@ func Detach(tx authz.ReadWriter, id authz.FileID, actor Actor) error {
 	appendChange(tx, rec.entry(authz.AccountID(loc.Drive), authz.FileID(loc.Parent)), Gone, actor, nil)
 	tx.Delete(loc.key())
 	tx.Delete(locationKey(id))
+	return nil
+}
+
+// NestAt is Detach for a folder that stays in its place as a nested folder. Its entry gets the unused ID entryID. The caller
+// moves the folder's usage, and must not create a cycle.
+func NestAt(tx authz.ReadWriter, id, entryID authz.FileID, restricted bool, actor Actor) error {
+	loc, rec, err := loadEntry(tx, id)
+	if err != nil {
+		return err
+	}
+	folder, err := LoadShared(tx, authz.AccountID(id))
+	if err != nil {
+		return err
+	}
+	place := rec.entry(authz.AccountID(loc.Drive), authz.FileID(loc.Parent)).Location()
+	if err := Detach(tx, id, actor); err != nil {
+		return err
+	}
+
+	folder.Restricted = restricted
+	folder.AbandonedAt = time.Time{}
+	Nest(tx, folder, place.Drive, entryID)
+	rec.ID = string(entryID)
+	rec.Shared = string(id)
+	writeAt(tx, rec, place, actor, prevState{})
 	return nil
 }
