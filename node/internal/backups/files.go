@@ -208,6 +208,19 @@ func (f *fileRestorer) restoreSelected(ctx context.Context, request apitypes.Res
 }
 
 func (f *fileRestorer) restoreSelection(ctx context.Context) error {
+	var obstacle string
+	err := f.backups.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		obstacle, err = f.obstacle(tx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if obstacle != "" {
+		f.fail(ctx, obstacle)
+		return nil
+	}
+
 	for i, file := range f.files {
 		if err := f.repairAndRestore(ctx, file); err != nil {
 			return fmt.Errorf("restore file %s, %q: %w", file.ID, file.path(), err)
@@ -245,6 +258,7 @@ func (f *fileRestorer) repairAndRestore(ctx context.Context, file savedFile) err
 		return nil // repairVersions has reported it as a failure, so it must not be listed as present
 	}
 	restored.Repaired = repairedCount
+	restored.Path = path.Join(f.prefix, restored.Path)
 	f.result.Files = append(f.result.Files, restored)
 	return nil
 }
@@ -567,6 +581,6 @@ func (f *fileRestorer) restoreFolder(ctx context.Context, folder drivetree.Desce
 	if err != nil {
 		return err
 	}
-	f.result.Folders = append(f.result.Folders, target.path)
+	f.result.Folders = append(f.result.Folders, path.Join(f.prefix, target.path))
 	return nil
 }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -16,7 +17,10 @@ func (s selector) selectFiles(request apitypes.RestoreFileRequest, account authz
 	own := s
 	ownErr := own.selectFromDrive(request, account)
 	if ownErr == nil {
-		all = append(all, own.selection)
+		all, err = own.withNested()
+		if err != nil {
+			return nil, err
+		}
 	} else if !selectsNothing(ownErr) {
 		return nil, ownErr
 	}
@@ -30,11 +34,15 @@ func (s selector) selectFiles(request apitypes.RestoreFileRequest, account authz
 		// Both accounts can lead to the same shared folder.
 		isSame := func(other selection) bool { return other.sourceDrive == merged.sourceDrive }
 		if found && !slices.ContainsFunc(all, isSame) {
-			all = append(all, merged.selection)
+			parts, err := merged.withNested()
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, parts...)
 		}
 	}
 	if len(all) == 0 {
-		return nil, ownErr
+		return nil, cmp.Or(ownErr, errkind.Invalidf("the backup has none of the files that are now in this folder"))
 	}
 	return all, nil
 }

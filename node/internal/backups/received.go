@@ -26,7 +26,7 @@ func (f *fileRestorer) markRestored(tx authz.ReadWriter, savedID authz.FileID, r
 
 	parent := drivetree.Resource{Drive: saved.Drive, ID: saved.OriginalParent()}
 	savedPath := slices.Insert(parent.Ancestors(f.saved), 0, parent)
-	distance := slices.Index(savedPath, drivetree.Resource{Drive: saved.Drive, ID: receiver})
+	distance := slices.IndexFunc(savedPath, func(r drivetree.Resource) bool { return r.ID == receiver })
 	mark := drivetree.NotReceived
 	if path := restored.Resource().Ancestors(tx); distance >= 0 && len(path) > 0 {
 		mark = path[min(distance, len(path)-1)].ID

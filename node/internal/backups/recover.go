@@ -3,6 +3,7 @@ package backups
 import (
 	"errors"
 	"path"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 
@@ -30,18 +31,22 @@ func (f *fileRestorer) planRecovery(tx *replication.Tx, plan restorePlan, file s
 	return plan, f.checkNoLinkAbove(tx, plan.folder.path)
 }
 
-// checkNoLinkAbove fails if a link serves one of the existing folders on a path, including the top of the drive.
+// checkNoLinkAbove fails if a link serves one of the existing folders on a path, including the top of the drive and
+// the folders whose links reach into it.
 func (f *fileRestorer) checkNoLinkAbove(tx *replication.Tx, folderPath string) error {
 	id := topOf(tx, f.targetDrive)
+	inheritedFrom := drivetree.InheritedFrom(tx, f.targetDrive)
+	for _, above := range (drivetree.Resource{Drive: f.targetDrive, ID: id}).Ancestors(tx) {
+		if !slices.Contains(inheritedFrom, above.Drive) {
+			break
+		}
+		if err := checkNoLink(tx, above.ID, folderPath); err != nil {
+			return err
+		}
+	}
 	for names := folderNames(folderPath); ; names = names[1:] {
-		for grant, err := range authz.GrantsOfFile(tx, id) {
-			if err != nil {
-				return err
-			}
-			if linkstate.Includes(&grant, id) {
-				return errhint.Add(errkind.Invalidf("link %s would serve the files recovered to %q", grant.ID, folderPath),
-					`revoke that link with "valise revoke", and run the command again`)
-			}
+		if err := checkNoLink(tx, id, folderPath); err != nil {
+			return err
 		}
 		if len(names) == 0 {
 			return nil
@@ -55,4 +60,17 @@ func (f *fileRestorer) checkNoLinkAbove(tx *replication.Tx, folderPath string) e
 		}
 		id = child.ID
 	}
+}
+
+func checkNoLink(tx *replication.Tx, folder authz.FileID, recoveredTo string) error {
+	for grant, err := range authz.GrantsOfFile(tx, folder) {
+		if err != nil {
+			return err
+		}
+		if linkstate.Includes(&grant, folder) {
+			return errhint.Add(errkind.Invalidf("link %s would serve the files recovered to %q", grant.ID, recoveredTo),
+				`revoke that link with "valise revoke", and run the command again`)
+		}
+	}
+	return nil
 }

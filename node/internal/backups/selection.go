@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
@@ -33,6 +34,10 @@ type selection struct {
 	files        []savedFile
 	emptyFolders []drivetree.Descendant // with paths from the top of the drive
 	singleFile   bool                   // the request named one file
+
+	nested     []authz.AccountID // the nested folders among the selected entries
+	onlyWithin authz.AccountID   // the requested nested folder, if the backup has it as an ordinary one
+	prefix     string            // the path of targetDrive, if that is nested in the requested drive
 }
 
 // A savedFile is a file in a backup.
@@ -230,6 +235,11 @@ func (s *selector) selectFromPrivateFolder(private privateFolderError, request a
 		return err
 	}
 
+	if isNested(s.live, sharedFolderID) && isSharedFolder(s.saved, private.folder.Drive) {
+		s.onlyWithin = sharedFolderID
+		return nil
+	}
+
 	errPrivate := errhint.Add(private,
 		fmt.Sprintf("restore it to the account that had it: use --account %s --path %q", private.folder.Drive, savedPath))
 	if !s.singleFile {
@@ -259,7 +269,8 @@ func (s *selector) selectFromPrivateFolder(private privateFolderError, request a
 // selectByID selects one file of the drive, or of a shared folder that the account was a member of.
 func (s *selector) selectByID(id authz.FileID) error {
 	file, _, err := drive.NewestIncludingTrash(s.saved, id)
-	inaccessible := err == nil && drivetree.RightOf(s.saved, s.sourceDrive, file.Account) == 0
+	inaccessible := err == nil && drivetree.RightOf(s.saved, s.sourceDrive, file.Account) == 0 &&
+		!slices.Contains(drivetree.Enclosing(s.saved, file.Account), s.sourceDrive)
 	if errors.Is(err, drive.ErrNoFile) || inaccessible {
 		return errhint.Add(fmt.Errorf("the backup has no file %s of this account or shared folder: %w",
 			id, drive.ErrNoFile),
@@ -325,7 +336,8 @@ func (s *selector) child(folder authz.FileID, name string) (drivetree.Entry, err
 	return drivetree.Entry{}, drivetree.ErrNotFound
 }
 
-// addFolder selects everything below a folder, except shared folders: their files are not the account's.
+// addFolder selects everything below a folder, except shared folders: their files are not the account's. It only
+// notes the nested ones.
 func (s *selector) addFolder(folder drivetree.Entry) error {
 	if err := s.checkNoHandover(); err != nil {
 		return err
@@ -356,6 +368,9 @@ func (s *selector) addFolder(folder drivetree.Entry) error {
 			return err
 		}
 		e.Path = path.Join(base, e.Path)
+		if e.Shared != "" && isSharedFolder(s.saved, s.sourceDrive) {
+			s.nested = append(s.nested, e.Shared)
+		}
 		if e.Folder {
 			s.addIfEmpty(e)
 			continue
