@@ -60,6 +60,7 @@ func (f *Folders) Search(ctx context.Context, r apitypes.SearchRequest) (result 
 	if err != nil {
 		return result, err
 	}
+	f.Members.PlaceFolders(ctx, r.By.Account)
 	if r.Content || r.Person != "" || r.Unread {
 		return f.searchContent(ctx, r, q)
 	}
