@@ -12,12 +12,23 @@ import (
 // one step for each of its versions. Pass 0 as nextVersion at first, and then the returned value until it is 0.
 // Starting again from 0 is safe. See drivetree.Relocate for the caller's obligations.
 func Relocate(tx Tx, id authz.FileID, to drivetree.Location, nextVersion uint32, actor drivetree.Actor) (uint32, error) {
+	return relocate(tx, id, to, nextVersion, prepareTransfer, actor)
+}
+
+// RelocateWithFolder is Relocate for an entry whose folder becomes nested. An offboarded user's links keep serving it.
+func RelocateWithFolder(tx Tx, id authz.FileID, to drivetree.Location, nextVersion uint32, actor drivetree.Actor) (uint32, error) {
+	return relocate(tx, id, to, nextVersion, func(Tx, authz.FileID) error { return nil }, actor)
+}
+
+func relocate(
+	tx Tx, id authz.FileID, to drivetree.Location, nextVersion uint32, prepare func(Tx, authz.FileID) error, actor drivetree.Actor,
+) (uint32, error) {
 	entry, err := drivetree.FindAny(tx, id)
 	if err != nil {
 		return 0, err
 	}
 	if !entry.Folder && entry.Drive != to.Drive {
-		if err := prepareTransfer(tx, id); err != nil {
+		if err := prepare(tx, id); err != nil {
 			return 0, err
 		}
 		version, err := handOverVersion(tx, drivetree.Handover{From: entry.Drive, To: to.Drive}, id, nextVersion)

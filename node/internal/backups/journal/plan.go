@@ -46,6 +46,8 @@ type move struct {
 	create bool
 	// carried is set for an entry that stays in its folder, and changes drives with it.
 	carried bool
+	// staysInside is set for a carried entry whose new drive is nested in its old one.
+	staysInside bool
 	// nest makes the created folder the entry of the shared folder with the same ID.
 	nest, restricted bool
 }
@@ -515,10 +517,12 @@ func (p *planner) mayStay(e drivetree.Entry, zoneIfUnmoved, final zone) bool {
 // keepInFolder leaves an entry in its folder. If that folder moves to another drive, it plans for the entry to follow.
 func (p *planner) keepInFolder(e drivetree.Entry, zoneIfUnmoved zone) zone {
 	if zoneIfUnmoved.drive != e.Drive {
+		_, becomesNested := p.becomesNested[drivetree.SharedTop(zoneIfUnmoved.drive)]
 		p.moves = append(p.moves, move{
-			id:      e.ID,
-			to:      drivetree.Location{Drive: zoneIfUnmoved.drive, Parent: e.Parent},
-			carried: true,
+			id:          e.ID,
+			to:          drivetree.Location{Drive: zoneIfUnmoved.drive, Parent: e.Parent},
+			carried:     true,
+			staysInside: becomesNested && !isAccount(p.tx, e.Drive),
 		})
 	}
 	return zoneIfUnmoved

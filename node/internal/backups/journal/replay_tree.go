@@ -193,6 +193,9 @@ func (r *replay) moveOne(tx *replication.Tx, m move, version uint32) (next uint3
 		}
 		return 0, nil
 	}
+	if m.staysInside {
+		return drive.RelocateWithFolder(tx, m.id, m.to, version, actor)
+	}
 	return drive.Relocate(tx, m.id, m.to, version, actor)
 }
 
