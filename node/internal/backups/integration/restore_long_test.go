@@ -16,7 +16,7 @@ import (
 
 func TestRestoreModelManySeeds(t *testing.T) {
 	t.Parallel()
-	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 1, 12)
+	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 1, 18)
 }
 
 // After a backup, Ann shares a folder, deletes a part of it, and is deleted herself. A restore repeats all that from

@@ -67,6 +67,10 @@ var modelOperations = []modelOperation{
 	{name: "rotate keys", buildWeight: 0, changeWeight: 1, run: (*model).rotateKeys},
 
 	{name: "share a folder", buildWeight: 3, changeWeight: 4, run: (*model).shareFolder},
+	{name: "share a subfolder", buildWeight: 5, changeWeight: 6, run: (*model).shareSubfolder},
+	{name: "restrict or open a subfolder", buildWeight: 1, changeWeight: 4, run: (*model).restrictSubfolder},
+	{name: "fill a shared folder", buildWeight: 6, changeWeight: 1, run: (*model).fillSharedFolder},
+	{name: "delete a subfolder with members", buildWeight: 0, changeWeight: 2, run: (*model).deleteNested},
 	{name: "change a member", buildWeight: 2, changeWeight: 8, run: (*model).changeMember},
 	{name: "share a file", buildWeight: 5, changeWeight: 5, run: (*model).shareFile},
 	{name: "stop sharing a file", buildWeight: 0, changeWeight: 3, run: (*model).unshareFile},
@@ -519,7 +523,7 @@ func (m *model) withdrawSent() error {
 
 func (m *model) revokeAsManager() error {
 	folder := m.anySharedFolder()
-	_, caller := m.logInMemberOf(folder)
+	caller := m.logInManagerOf(folder)
 	listed, err := m.Node.Folders.FolderLinks(m.T.Context(), caller, string(folder))
 	if err != nil {
 		return err
@@ -579,6 +583,66 @@ func (m *model) shareFolder() error {
 		m.note("->", m.driveName(authz.AccountID(e.ID)))
 	}
 	return err
+}
+
+// logInManagerOf logs in a user who manages the drive.
+func (m *model) logInManagerOf(id authz.AccountID) session.Caller {
+	_, caller := m.logIn(func(u *modelUser) bool { return m.current.mayManage[driveAccess{u.id, id}] })
+	return caller
+}
+
+// fillSharedFolder stores a file in a new subfolder, which shareSubfolder can then choose.
+func (m *model) fillSharedFolder() error {
+	folder := m.anySharedFolder()
+	u, caller := m.logInMemberOf(folder)
+	step := api.DriveStep{In: m.anyFolder(u, folder), Make: m.newName("folder")}
+	r := api.StoreRequest{In: step.In, Path: step.Make + "/" + m.newName("file")}
+	m.note(r.Path)
+	if err := m.applyStep(caller, step); err != nil {
+		return err
+	}
+	return m.upload(func(content *strings.Reader) (string, error) {
+		e, err := m.Node.Folders.Store(m.T.Context(), caller, r, content)
+		return e.CID, err
+	})
+}
+
+func (m *model) shareSubfolder() error {
+	e := m.anyEntry(func(e modelEntry) bool {
+		return isLive(e) && e.Folder && e.Shared == "" && slices.Contains(m.current.shared, e.Drive)
+	})
+	caller := m.logInManagerOf(e.Drive)
+	r := api.ShareFolderRequest{Folder: apiID(e), Restricted: new(m.oneIn(2))}
+	for range m.random.IntN(3) {
+		r.Members = append(r.Members, m.anyMember("read", "write", "manage"))
+	}
+	m.note("restricted:", *r.Restricted, "->", m.driveName(authz.AccountID(e.ID)))
+	_, err := m.Node.Folders.Members.ShareFolder(m.T.Context(), caller, r)
+	return err
+}
+
+func (m *model) anyNested() modelEntry {
+	e := choose(m, matching(m.current.entries, func(e modelEntry) bool { return isLive(e) && m.current.nested[e.Shared].Entry == e.ID }))
+	m.note(e.path, m.driveName(e.Shared))
+	return e
+}
+
+func (m *model) restrictSubfolder() error {
+	e := m.anyNested()
+	r := api.ShareFolderRequest{Folder: apiID(e), Restricted: new(!m.current.nested[e.Shared].Restricted)}
+	m.note("restricted:", *r.Restricted)
+	_, err := m.Node.Folders.Members.ShareFolder(m.T.Context(), m.logInManagerOf(e.Shared), r)
+	return err
+}
+
+func (m *model) deleteNested() error {
+	e := m.anyNested()
+	caller := m.logInManagerOf(e.Shared)
+	if err := m.applyStep(caller, api.DriveStep{Delete: apiID(e)}); err != nil || m.oneIn(2) {
+		return err
+	}
+	m.note("permanently")
+	return m.Node.Folders.Purge(m.T.Context(), caller, apiID(e))
 }
 
 func (m *model) changeMember() error {

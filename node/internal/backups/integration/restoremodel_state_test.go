@@ -33,6 +33,10 @@ type modelState struct {
 	held     map[authz.AccountID]bool // drives under a legal hold
 	mayRead  map[driveAccess]bool
 
+	mayManage   map[driveAccess]bool
+	nested      map[authz.AccountID]drivetree.SharedFolder
+	aboveNested map[authz.FileID]bool // the folders that contain a nested one
+
 	// readTree leaves these empty.
 	readable    map[readAccess]bool
 	withdrawn   map[readAccess]bool        // sent versions that their link no longer serves
@@ -100,6 +104,10 @@ func (m *model) readTree(n *nodetest.Node) *modelState {
 			held:     map[authz.AccountID]bool{},
 			mayRead:  map[driveAccess]bool{},
 
+			mayManage:   map[driveAccess]bool{},
+			nested:      map[authz.AccountID]drivetree.SharedFolder{},
+			aboveNested: map[authz.FileID]bool{},
+
 			readable:  map[readAccess]bool{},
 			withdrawn: map[readAccess]bool{},
 			rights:    map[string]bool{},
@@ -142,6 +150,15 @@ func (m *model) readDrives(tx *replication.Tx, s *modelState) (abandoned map[aut
 		}
 		s.drives[folder.Drive] = true
 		s.shared = append(s.shared, folder.Drive)
+		if folder.Parent != "" {
+			s.nested[folder.Drive] = folder
+			if e, err := drivetree.Find(tx, folder.Parent, folder.Entry); err != nil || e.Shared != folder.Drive {
+				return nil, fmt.Errorf("%s has no entry in its parent: %v", m.driveName(folder.Drive), err)
+			}
+			for _, above := range (drivetree.Resource{Drive: folder.Parent, ID: folder.Entry}).Ancestors(tx) {
+				s.aboveNested[above.ID] = true
+			}
+		}
 		abandoned[folder.Drive] = !folder.AbandonedAt.IsZero()
 	}
 	slices.SortFunc(s.shared, func(a, b authz.AccountID) int {
@@ -152,6 +169,7 @@ func (m *model) readDrives(tx *replication.Tx, s *modelState) (abandoned map[aut
 		s.held[id] = drive.Held(tx, id)
 		for _, u := range m.users {
 			s.mayRead[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) > 0
+			s.mayManage[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) == drivetree.Manage
 		}
 	}
 	return abandoned, nil
@@ -167,6 +185,9 @@ func (m *model) readEntries(tx *replication.Tx, s *modelState, abandoned map[aut
 		path, trashed, err := m.pathOf(tx, e)
 		if err != nil || !s.drives[e.Drive] {
 			return fmt.Errorf("entry %q of %s is not reachable: %v", e.Name, m.driveName(e.Drive), err)
+		}
+		if _, isNested := s.nested[e.Drive]; isNested && !trashed {
+			trashed = !must.Value[bool](m.T)(drivetree.IsLive(tx, drivetree.SharedTop(e.Drive)))
 		}
 		members, err := drivetree.FileGrantees(tx, e.ID)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,10 +24,14 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/backups"
 	"github.com/valise-mail/valise/node/internal/backups/journal"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
+	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
+	"github.com/valise-mail/valise/replication"
 )
 
 // The revocation journal records deletions and losses of access, so that restoring an older backup does not undo them.
@@ -79,6 +84,14 @@ func runRestoreModel(t *testing.T, operations []modelOperation, first, last uint
 			played.Add(1)
 		})
 	}
+}
+
+// TestRestoreModelWithNestedFolders leaves out the operations on credentials and mail, so that the others meet more often.
+func TestRestoreModelWithNestedFolders(t *testing.T) {
+	t.Parallel()
+	unrelated := regexp.MustCompile("credential|provider|address|attachment|through a link|recipient|download|keys|retention|withdraw")
+	first, last := modelSeeds(t, 1, 2)
+	runRestoreModel(t, matching(modelOperations, func(op modelOperation) bool { return !unrelated.MatchString(op.name) }), first, last)
 }
 
 func TestRestoreModelWithFreshSeeds(t *testing.T) {
@@ -198,7 +211,7 @@ func (m *model) play(steps int, weight func(modelOperation) int) (succeeded []st
 }
 
 func (m *model) tryRepeatedly(op modelOperation) bool {
-	for range 12 {
+	for range 30 {
 		if m.try(op) {
 			return true
 		}
@@ -290,7 +303,25 @@ func (m *model) checkRestores() {
 	if !bytes.Contains(fromFile, []byte(`"offboarded"`)) && !bytes.Contains(fromFile, []byte(`"merged"`)) {
 		m.checkVersion1Journal(fromFile, end)
 	}
+	if len(end.nested) > 0 && len(m.atBackup.nested) == 0 {
+		m.checkJournalWithoutNesting(exported, end)
+	}
 	m.checkOlderGeneration(end)
+}
+
+// checkJournalWithoutNesting checks that ignoring the nesting, as older releases do, gives nobody access.
+func (m *model) checkJournalWithoutNesting(revocations []byte, end *modelState) {
+	cluster := m.Node.Cluster.File.Cluster
+	stripped := journal.EncodeLine(journal.Entry{Version: journal.Version, Cluster: cluster})
+	must.Value[int64](m.T)(journal.Read(bytes.NewReader(revocations), cluster, func(e journal.Entry) error {
+		e.Nested = nil
+		stripped = append(stripped, journal.EncodeLine(e)...)
+		return nil
+	}))
+	restored := m.Restore(stripped)
+	unlockLinks(m.T, restored)
+	m.checkNoNewAccess("journal without nesting", m.observe(restored), end)
+	restored.Close()
 }
 
 // checkOlderGeneration makes another backup, which prunes the generation before the one under test. It then restores
@@ -399,6 +430,7 @@ func (m *model) check(scenario string, n *nodetest.Node, end *modelState) {
 	m.checkNothingLost(scenario, got, end)
 	m.checkLinksStillWork(scenario, got, end)
 	m.checkHolds(scenario, got, end)
+	m.checkNesting(scenario, n, got, end)
 	m.checkDirectory(scenario, got, end)
 	m.checkReadable(scenario, n, got)
 }
@@ -518,11 +550,13 @@ func (m *model) checkNothingLost(scenario string, got, end *modelState) {
 }
 
 // checkLinksStillWork checks that a link serves the content that it served both at the backup and at the end. It skips
-// the links that a replay may revoke to be safe: those with a withdrawn version, those to a whole shared folder, and those
-// to a folder that has moved to another drive. A restore also enables nobody, even an account into which a sender was merged.
+// the links that a replay may revoke to be safe: those with a withdrawn version, those to a whole shared folder or above
+// a nested one, and those to a folder that has moved to another drive.
+// A restore also enables nobody, even an account into which a sender was merged.
 func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 	for _, l := range m.links {
 		if end.drives[authz.AccountID(l.target)] || got.drives[authz.AccountID(l.target)] ||
+			got.aboveNested[authz.FileID(l.target)] || end.aboveNested[authz.FileID(l.target)] ||
 			end.folderMoves[l.name] > m.atBackup.folderMoves[l.name] {
 			continue
 		}
@@ -547,6 +581,40 @@ func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 			}
 		}
 	}
+}
+
+// checkNesting checks that subfolders are back in their parents, and count against the quota of the outermost folder.
+func (m *model) checkNesting(scenario string, n *nodetest.Node, got, end *modelState) {
+	for id := range m.atBackup.files { // maintenance finishes the deletion that an interrupted replay had begun
+		if _, exists := got.files[id]; !exists {
+			_, _ = blobs.FinishDeletion(m.T.Context(), n.Cluster.Ledger, id)
+		}
+	}
+	type charge struct {
+		drive authz.AccountID
+		root  cid.Cid
+	}
+	charges := map[charge]bool{}
+	for _, f := range got.files {
+		for _, root := range f.roots {
+			charges[charge{f.drive, root}] = true
+		}
+	}
+	nodetest.ReadLedger(m.T, n, func(tx *replication.Tx) (any, error) {
+		usage := map[authz.AccountID]int64{}
+		for c := range charges {
+			usage[drivetree.Outermost(tx, c.drive)] += got.versions[c.root].Size
+		}
+		for _, id := range got.shared {
+			if got.nested[id].Parent != end.nested[id].Parent {
+				m.T.Errorf("%s: %s is %+v, but was %+v at the end", scenario, m.driveName(id), got.nested[id], end.nested[id])
+			}
+			if used, want := drive.Space(tx, id), usage[drivetree.Outermost(tx, id)]; used != want {
+				m.T.Errorf("%s: %s uses %d bytes, want %d", scenario, m.driveName(id), used, want)
+			}
+		}
+		return nil, nil
+	})
 }
 
 func (m *model) checkHolds(scenario string, got, end *modelState) {

@@ -41,19 +41,29 @@ func (m *model) mayBeWithheld(user, folder authz.AccountID, got, end *modelState
 			final.expiring && !restored.expiring || inBackup != nil && versionIn(end, e.ID) != versionIn(m.atBackup, e.ID)
 	})
 	return user != folder && nodetest.ReadLedger(m.T, m.Node, func(tx *replication.Tx) (bool, error) {
-		grantees, err := drivetree.Grantees(tx, folder)
-		for _, g := range grantees {
-			leadsToOlder := slices.ContainsFunc(older, func(e modelEntry) bool {
-				if !g.Group {
-					return e.Drive == folder && !m.atBackup.mayRead[driveAccess{user, folder}]
-				}
-				return slices.Contains(drivetree.FoldersOfGroup(tx, g.Ref()), e.Drive) ||
-					slices.ContainsFunc(e.members, func(member drivetree.Grantee) bool { return member.Ref() == g.Ref() })
+		isIn := func(e modelEntry, shared authz.AccountID) bool {
+			return slices.Contains(drivetree.Enclosing(tx, e.Drive), shared)
+		}
+		for _, source := range slices.Insert(drivetree.InheritedFrom(tx, folder), 0, folder) {
+			gainsOlder := slices.ContainsFunc(older, func(e modelEntry) bool {
+				return isIn(e, source) && !m.atBackup.mayRead[driveAccess{user, source}]
 			})
-			if g.Includes(tx, user) && !leadsToOlder {
-				return false, err
+			for _, g := range must.Value[[]drivetree.Grantee](m.T)(drivetree.Grantees(tx, source)) {
+				leadsToOlder := gainsOlder
+				if g.Group {
+					leadsToOlder = slices.ContainsFunc(older, func(e modelEntry) bool {
+						return slices.ContainsFunc(drivetree.FoldersOfGroup(tx, g.Ref()), func(id authz.AccountID) bool { return isIn(e, id) }) ||
+							slices.ContainsFunc(e.members, func(member drivetree.Grantee) bool { return member.Ref() == g.Ref() })
+					})
+				}
+				if g.Includes(tx, user) && !leadsToOlder {
+					return false, nil
+				}
+			}
+			if got.nested[source].Restricted && slices.ContainsFunc(older, func(e modelEntry) bool { return isIn(e, source) }) {
+				break // it stays restricted
 			}
 		}
-		return true, err
+		return true, nil
 	})
 }

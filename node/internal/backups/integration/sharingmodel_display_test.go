@@ -17,7 +17,7 @@ func (s *sharingModel) checkDisplay() {
 	}
 	for _, e := range s.entries {
 		// The members of the drive take turns in asking.
-		viewers := matching(s.activeUsers(), func(u *worldUser) bool { return s.driveRight(u, e) >= mayRead })
+		viewers := matching(s.activeUsers(), func(u *worldUser) bool { return s.isReachable(u, e) })
 		if len(viewers) == 0 {
 			continue
 		}
@@ -141,7 +141,7 @@ func (s *sharingModel) checkMarks(u *worldUser, folder *worldEntry) {
 			continue
 		}
 		e := s.entryByID(listed.ID)
-		if e == nil || s.right(u, e) == mayNothing || !e.isSharedFolder() && (e.parent != folder || !e.isLive()) {
+		if e == nil || s.right(u, e) == mayNothing || !(e.isSharedFolder() && s.hasOwnEntry(u, e)) && (e.parent != folder || !e.isLive()) {
 			s.T.Errorf("%s has an unexpected entry %q for %s", folder, listed.Name, u)
 			continue
 		}

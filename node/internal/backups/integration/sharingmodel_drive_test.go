@@ -202,12 +202,18 @@ func (s *sharingModel) saveAndRewind() {
 	s.write(e, previous)
 }
 
-// apply runs a step that needs write access to the drive of e, and reports whether the user has that.
+// apply runs a step that needs write access to all of e, and reports whether the user has that.
 func (s *sharingModel) apply(u *worldUser, e *worldEntry, step api.DriveStep) bool {
 	s.T.Helper()
 	s.preview(u, apitypes.AccessAction{Steps: []api.DriveStep{step}})
 	_, err := s.clients[u].BatchUpdate(s.T.Context(), step)
-	return s.outcome(s.driveRight(u, e) >= mayWrite, err)
+	if step.Move != e.id && step.Delete != e.id && step.Undelete != e.id { // e is only the destination
+		return s.outcome(s.driveRight(u, e) >= mayWrite, err)
+	}
+	if step.Undelete != "" {
+		return s.outcome(min(s.driveRight(u, e), s.driveRight(u, e.container())) >= mayWrite, err)
+	}
+	return s.outcome(s.rightToRemove(u, e) >= mayWrite, err)
 }
 
 func (s *sharingModel) pickDestination(match func(*worldEntry) bool) *worldEntry {
@@ -216,8 +222,11 @@ func (s *sharingModel) pickDestination(match func(*worldEntry) bool) *worldEntry
 }
 
 func (s *sharingModel) moveInDrive() {
-	e := s.pickEntry(isMovable)
-	to := s.pickDestination(func(to *worldEntry) bool { return to.drive() == e.drive() && to != e.parent && !to.isWithin(e) })
+	s.moveEntry(s.pickEntry(isMovable))
+}
+
+func (s *sharingModel) moveEntry(e *worldEntry) {
+	to := s.pickDestination(func(to *worldEntry) bool { return to.drive() == e.container() && to != e.parent && !to.isWithin(e) })
 	if s.apply(s.pickActor(mayWrite, e), e, api.DriveStep{Move: e.id, In: to.id, Name: s.newName("moved")}) {
 		e.parent = to
 	}
@@ -225,7 +234,7 @@ func (s *sharingModel) moveInDrive() {
 
 func (s *sharingModel) moveMount() {
 	e := s.pickEntry((*worldEntry).isSharedFolder)
-	u := pickNoted(s, s.usersWith(mayRead, e))
+	u := pickNoted(s, matching(s.activeUsers(), func(u *worldUser) bool { return s.hasOwnEntry(u, e) }))
 	to := s.pickDestination(func(to *worldEntry) bool { return to.drive() == u.home })
 	s.apply(u, to, api.DriveStep{Move: e.id, In: to.id, Name: s.newName("moved")})
 	e.mountedIn[u] = to
@@ -233,7 +242,7 @@ func (s *sharingModel) moveMount() {
 
 func (s *sharingModel) isTransferable(e *worldEntry) bool {
 	const maxEntries = 4 // keeps the world small
-	return s.isRemovable(e) && len(s.subtree(e)) <= maxEntries
+	return s.isRemovable(e) && len(s.subtree(e)) <= maxEntries && len(s.nestedWithin(e)) == 0
 }
 
 // fileLinked moves an entry with a link to another drive.
@@ -306,8 +315,15 @@ func (s *sharingModel) addCopy(u *worldUser, source, parent *worldEntry, name st
 }
 
 func (s *sharingModel) moveToTrash() {
-	e := s.pickEntry(s.isRemovable)
-	e.trashed = s.apply(s.pickActor(mayWrite, e), e, api.DriveStep{Delete: e.id})
+	s.trashEntry(s.pickEntry(s.isRemovable))
+}
+
+func (s *sharingModel) trashEntry(e *worldEntry) {
+	u := s.pickActor(mayWrite, e)
+	if e.nested && s.hasOwnEntry(u, e) { // the user would only leave it
+		panic(errNothingToChoose)
+	}
+	e.trashed = s.apply(u, e, api.DriveStep{Delete: e.id})
 }
 
 func isInTrash(e *worldEntry) bool { return e.trashed }
@@ -319,15 +335,15 @@ func (s *sharingModel) takeFromTrash() {
 	}
 	e.trashed = false
 	if !e.parent.isLive() {
-		e.parent = e.drive()
+		e.parent = e.container()
 	}
 }
 
 func (s *sharingModel) deletePermanently() {
 	e := s.pickEntry(isInTrash)
 	u := s.pickActor(mayManage, e)
-	if s.outcome(s.right(u, e) == mayManage, s.clients[u].Purge(s.T.Context(), e.id)) {
-		for _, inner := range s.subtree(e) {
+	if s.outcome(s.rightToRemove(u, e) == mayManage, s.clients[u].Purge(s.T.Context(), e.id)) {
+		for _, inner := range matching(s.entries, func(inner *worldEntry) bool { return inner.goesWith(e) }) {
 			inner.deleted = true
 		}
 	}

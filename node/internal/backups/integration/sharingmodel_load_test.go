@@ -55,21 +55,27 @@ func (s *sharingModel) loadedEntry(in authz.AccountID, id authz.FileID) *worldEn
 func (s *sharingModel) loadTree(tx *replication.Tx, tree *modelState) {
 	for _, e := range s.entries {
 		e.deleted = e.deleted || !e.isBuiltIn()
+		e.nested = false
+		e.restricted = false
 		clear(e.mountedIn)
 	}
 	for _, id := range tree.shared {
 		e := s.loadedEntry(id, authz.FileID(id))
 		e.parent = nil
+		e.trashed = false
+		_, e.nested = tree.nested[id]
+		e.restricted = tree.nested[id].Restricted
 		e.deleted = false
 		s.loadMembers(e, must.Value[[]drivetree.Grantee](s.T)(drivetree.Grantees(tx, id)))
 	}
 	for _, stored := range tree.entries {
 		parent := s.loadedEntry(stored.Drive, parentOrOrigin(tx, tree, stored.Entry))
-		if stored.Shared != "" {
+		isNested := tree.nested[stored.Shared].Entry == stored.ID
+		if stored.Shared != "" && !isNested {
 			s.entryByID(string(stored.Shared)).mountedIn[s.userByID(stored.Drive)] = parent
 			continue
 		}
-		e := s.loadedEntry(stored.Drive, stored.ID)
+		e := s.loadedEntry(stored.Drive, stored.Resource().ID)
 		e.parent = parent
 		e.deleted = false
 		e.trashed = stored.Parent == drivetree.Trash
@@ -80,7 +86,9 @@ func (s *sharingModel) loadTree(tx *replication.Tx, tree *modelState) {
 		case e.leftIn == parent:
 			e.leftIn = nil
 		}
-		s.loadMembers(e, stored.members)
+		if !isNested {
+			s.loadMembers(e, stored.members)
+		}
 		if !stored.Folder {
 			s.loadVersions(tx, e)
 		}

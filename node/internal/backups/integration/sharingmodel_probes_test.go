@@ -61,6 +61,7 @@ type resumeURL struct {
 
 func (s *sharingModel) checkRealAccess() {
 	s.probeSearch()
+	s.probeHidden()
 	for _, e := range s.entries {
 		if !e.isFolder() {
 			s.probeAsUsers(e)

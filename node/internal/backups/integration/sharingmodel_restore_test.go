@@ -160,6 +160,9 @@ func (r restoreRules) mayBeLost(x exposure) bool {
 	if x.user != nil && !r.end.entries[x.file].live && r.mayWithhold(x.file.drive()) {
 		return true // only the members of its shared folder can read a file in the trash
 	}
+	if x.user != nil && x.file.drive().nested && r.mayWithhold(x.file.drive()) {
+		return true // the user may have come to depend on another list of members
+	}
 	if x.user != nil { // the user may have come to depend on a group
 		return r.end.users[x.user].inGroup && (r.mayWithhold(x.file) || r.mayWithhold(x.file.drive()) || !x.user.inGroup)
 	}
@@ -172,9 +175,11 @@ func (r restoreRules) mayBeLost(x exposure) bool {
 	if x.link.sender.disabled || r.isExpired(x.link) {
 		return true
 	}
-	// Links with a withdrawn version, or to a moved or a whole shared folder, may be revoked. A raised limit may be reset.
+	// Links with a withdrawn version, or to a moved or a whole shared folder, or above a nested one, may be revoked.
+	// A raised limit may be reset.
 	return slices.ContainsFunc(x.link.files, func(f *linkedEntry) bool {
-		return f.withdrawn || f.entry.isSharedFolder() || f.moved && f.entry.isFolder() || f.isUsedUp() || f.link.isFull()
+		return f.withdrawn || f.entry.isSharedFolder() || len(r.nestedWithin(f.entry)) > 0 ||
+			f.moved && f.entry.isFolder() || f.isUsedUp() || f.link.isFull()
 	})
 }
 

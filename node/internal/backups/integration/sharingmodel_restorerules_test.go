@@ -171,6 +171,12 @@ func (r restoreRules) checkPlace(e *worldEntry, got entrySnapshot) {
 		r.errorf("%s has left %s", e, final.in)
 	case final.live && !got.live:
 		r.errorf("%s is in the trash", e)
+	case got.nested != final.nested || got.restricted != final.restricted && (final.restricted || !r.mayWithhold(e)):
+		r.errorf("%s is nested: %t, and restricted: %t", e, got.nested, got.restricted)
+	case slices.ContainsFunc(before.path, func(above *worldEntry) bool {
+		return r.backup.entries[above].restricted && !r.end.entries[above].restricted
+	}):
+		// It may have to leave a link that did not serve it in the backup.
 	case slices.Equal(before.path, final.path) && !r.wasEdited(e) && !slices.Equal(got.path, before.path):
 		r.errorf("%s has moved from %s", e, before.parent)
 	}
@@ -195,7 +201,7 @@ func (r restoreRules) isBackFromTrash(e *worldEntry) bool {
 // mayWithhold reports whether a file or a shared folder may lack its new members.
 func (r restoreRules) mayWithhold(share *worldEntry) bool {
 	return slices.ContainsFunc(r.entries, func(e *worldEntry) bool {
-		return !e.deleted && (e == share || e.drive() == share) && (r.wasEdited(e) || r.isBackFromTrash(e))
+		return !e.deleted && (e == share || slices.Contains(e.sources(), share)) && (r.wasEdited(e) || r.isBackFromTrash(e))
 	})
 }
 
@@ -242,6 +248,7 @@ func (r restoreRules) allowedSettings(l *worldLink) []linkSettings {
 				continue
 			}
 			last := r.end.entries[e]
+			isBelow = isBelow && !r.wasOrIsHidden(e, f.entry)
 			replacement := last.replacementFor(f)
 			wasReplaced := replacement != r.backup.entries[e].replacementFor(f)
 			servesOlder := isBelow && !f.revoked && !f.moved && r.isOutdated(e)
@@ -264,6 +271,16 @@ func (r restoreRules) allowedSettings(l *worldLink) []linkSettings {
 		allowed = append(allowed, locked)
 	}
 	return allowed
+}
+
+// wasOrIsHidden reports whether a restricted folder lies between e and a folder above it, now or in the backup.
+func (r restoreRules) wasOrIsHidden(e, folder *worldEntry) bool {
+	for ; e != folder; e = e.parent {
+		if e.restricted || r.backup.entries[e].restricted {
+			return true
+		}
+	}
+	return false
 }
 
 // restrictedBy returns the stricter value of each setting.

@@ -75,12 +75,16 @@ func (u *worldUser) hasAddress(address string) bool {
 }
 
 // A worldEntry is a file or folder. An entry without a parent is a drive: a user's home, or a shared folder.
+// So is a nested folder.
 type worldEntry struct {
 	name, id string
 	parent   *worldEntry
 	versions []string // oldest first; none for a folder
 	trashed  bool     // it was moved to the trash itself, rather than with its parent
 	deleted  bool
+
+	nested     bool // a shared folder inside another
+	restricted bool // it is nested, and lacks the members of the folder above
 
 	receivedIn *worldEntry // the folder to which an outsider uploaded it
 	isHeld     bool        // it was edited while several messages had it as their attachment
@@ -109,7 +113,7 @@ func (e *worldEntry) String() string {
 }
 
 func (e *worldEntry) isFolder() bool       { return len(e.versions) == 0 }
-func (e *worldEntry) isSharedFolder() bool { return e.parent == nil && e.owner == nil }
+func (e *worldEntry) isSharedFolder() bool { return e.nested || e.parent == nil && e.owner == nil }
 func (e *worldEntry) isLiveFile() bool     { return e.isLive() && !e.isFolder() }
 func (e *worldEntry) isLiveFolder() bool   { return e.isLive() && e.isFolder() }
 func (e *worldEntry) newest() string       { return e.versions[len(e.versions)-1] }
@@ -124,10 +128,26 @@ func (e *worldEntry) isBuiltIn() bool {
 }
 
 func (e *worldEntry) drive() *worldEntry {
-	if e.parent == nil {
+	if e.parent == nil || e.nested {
 		return e
 	}
 	return e.parent.drive()
+}
+
+// container returns the drive that lists e.
+func (e *worldEntry) container() *worldEntry { return cmp.Or(e.parent, e).drive() }
+
+// sources returns the drives whose members have access to e, from the inside out.
+func (e *worldEntry) sources() []*worldEntry {
+	if d := e.drive(); d.nested && !d.restricted {
+		return append([]*worldEntry{d}, d.parent.sources()...)
+	}
+	return []*worldEntry{e.drive()}
+}
+
+// goesWith reports whether e is moved or deleted with a folder. A nested folder takes its trash along.
+func (e *worldEntry) goesWith(folder *worldEntry) bool {
+	return e.isWithin(folder) || e.container().nested && e.container().goesWith(folder)
 }
 
 // isWithin reports whether e is the folder or lies below it. An entry in the trash has left its former parent.
@@ -240,7 +260,35 @@ func (w *world) driveRight(u *worldUser, e *worldEntry) permission {
 	case e.drive().owner == u:
 		return mayManage
 	}
-	return w.membership(u, e.drive())
+	right := mayNothing
+	for _, source := range e.sources() {
+		right = max(right, w.membership(u, source))
+	}
+	return right
+}
+
+// rightToRemove returns the lowest permission of a user in the drives that moving or deleting e affects.
+func (w *world) rightToRemove(u *worldUser, e *worldEntry) permission {
+	right := w.driveRight(u, e.container())
+	for _, inner := range w.nestedWithin(e) {
+		right = min(right, w.driveRight(u, inner))
+	}
+	return right
+}
+
+func (w *world) nestedWithin(folder *worldEntry) []*worldEntry {
+	return matching(w.entries, func(e *worldEntry) bool { return e.nested && !e.deleted && e.goesWith(folder) })
+}
+
+// hasOwnEntry reports whether a user sees a shared folder in their own drive.
+func (w *world) hasOwnEntry(u *worldUser, e *worldEntry) bool {
+	return w.driveRight(u, e) >= mayRead && (!e.nested || e.isLive() && w.driveRight(u, e.parent) == mayNothing)
+}
+
+// isReachable is false for a nested folder in the trash, unless the user can open that trash.
+func (w *world) isReachable(u *worldUser, e *worldEntry) bool {
+	d := e.drive()
+	return w.driveRight(u, e) >= mayRead && (!d.nested || d.isLive() || w.isReachable(u, d.parent))
 }
 
 // right also counts the members of a single file, who lose it while it is in the trash.
@@ -264,7 +312,9 @@ func (w *world) mayLink(u *worldUser, e *worldEntry) bool {
 func (w *world) isExpired(l *worldLink) bool { return !l.expires.IsZero() && !l.expires.After(w.now) }
 
 // isFrozen reports whether a link serves its entry as an offboarded sender left it.
-func (f *linkedEntry) isFrozen() bool { return !f.moved && f.entry.drive() == f.link.sender.estate }
+func (f *linkedEntry) isFrozen() bool {
+	return !f.moved && slices.Contains(f.entry.sources(), f.link.sender.estate)
+}
 
 func (w *world) isInForce(f *linkedEntry) bool {
 	l := f.link
@@ -322,7 +372,7 @@ func (w *world) offered(f *linkedEntry, asSent bool) string {
 	return w.followed(f)
 }
 
-// reaches reports whether a link shows an entry. It never reaches a shared subfolder, which is a drive of its own.
+// reaches reports whether a link shows an entry. It never reaches a shared subfolder with only its own members.
 func (w *world) reaches(f *linkedEntry, e *worldEntry) bool {
 	return w.isOpen(f) && f.covers(e)
 }
@@ -335,7 +385,7 @@ func (f *linkedEntry) covers(e *worldEntry) bool {
 		return false // uploaders must not see each other's files
 	}
 	for ; e != f.entry; e = e.parent {
-		if _, inSnapshot := f.snapshot[e]; f.moved && !inSnapshot || f.isFrozen() && e.leftIn != e.parent {
+		if _, inSnapshot := f.snapshot[e]; e.restricted || f.moved && !inSnapshot || f.isFrozen() && e.leftIn != e.parent {
 			return false
 		}
 	}
@@ -523,7 +573,7 @@ func (w *world) detachTrash(folder *worldEntry) {
 func (w *world) unmountLostFolders() {
 	for _, e := range w.entries {
 		for u := range e.mountedIn {
-			if w.driveRight(u, e) == mayNothing {
+			if !w.hasOwnEntry(u, e) {
 				delete(e.mountedIn, u)
 			}
 		}

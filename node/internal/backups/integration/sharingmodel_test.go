@@ -69,7 +69,9 @@ type sharingOperation struct {
 	run                       func(*sharingModel)
 }
 
-var sharingOperations = slices.Concat(sharingDriveOperations, sharingLinkOperations, sharingUserOperations, sharingPolicyOperations)
+var sharingOperations = slices.Concat(
+	sharingDriveOperations, sharingLinkOperations, sharingUserOperations, sharingPolicyOperations, sharingNestedOperations,
+)
 
 // A sharingModel is one history. The restore model supplies the node, the clock, the random numbers and the report.
 type sharingModel struct {
@@ -230,7 +232,9 @@ func pickNearFocus[T any](s *sharingModel, from []T, entryOf func(T) *worldEntry
 }
 
 func (s *sharingModel) pickEntry(match func(*worldEntry) bool) *worldEntry {
-	usable := matching(s.entries, func(e *worldEntry) bool { return len(s.usersWith(mayRead, e)) > 0 && match(e) })
+	usable := matching(s.entries, func(e *worldEntry) bool {
+		return len(s.usersWith(mayRead, e)) > 0 && e.container().isLive() && match(e)
+	})
 	return pickNearFocus(s, usable, func(e *worldEntry) *worldEntry { return e })
 }
 

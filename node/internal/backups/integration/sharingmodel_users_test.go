@@ -72,8 +72,14 @@ func (s *sharingModel) convertFolder() {
 	may := pickNoted(s, []permission{mayRead, mayWrite})
 	r := api.ShareFolderRequest{Folder: e.id, Members: []api.FolderMember{folderMember(member, may)}}
 	s.preview(owner, apitypes.AccessAction{ID: e.id, Share: true})
-	if s.outcome(len(s.sharedBelow(e)) == 0, s.call(owner, "POST shared", r, nil)) {
+	isNotTheirs := func(inner *worldEntry) bool { return inner.nested || s.driveRight(owner, inner) < mayManage }
+	if s.outcome(!slices.ContainsFunc(s.sharedBelow(e), isNotTheirs), s.call(owner, "POST shared", r, nil)) {
 		s.detachTrash(e)
+		for _, inner := range s.sharedBelow(e) {
+			inner.parent = inner.mountedIn[owner]
+			inner.nested = true
+			inner.restricted = true
+		}
 		e.mountedIn[owner] = e.parent
 		e.parent = nil
 		e.members = map[*worldUser]permission{owner: mayManage, member: may}
@@ -82,7 +88,7 @@ func (s *sharingModel) convertFolder() {
 
 // setFolderMember never changes the actor's own permission, so every folder keeps a manager.
 func (s *sharingModel) setFolderMember() {
-	e := s.pickEntry((*worldEntry).isSharedFolder)
+	e := s.pickEntry(func(e *worldEntry) bool { return e.isSharedFolder() && e.isLive() })
 	u := s.pickActor(mayManage, e)
 	member := s.pickMember(u)
 	highest := mayManage
