@@ -367,6 +367,10 @@ type Grant struct {
 	Quotes []uint64 `cbor:"26,keyasint,omitempty"`
 	// Renewal marks a forward that the owner made of an expired link. It has an expiry of its own.
 	Renewal bool `cbor:"27,keyasint,omitempty"`
+
+	// UploadsToFolder marks a link to one folder for one verified address, whose uploads go to that folder instead of
+	// the owner's replies. The link also serves them.
+	UploadsToFolder bool `cbor:"28,keyasint,omitempty"`
 }
 
 // LinkSettings are the fields of a Grant that can be changed.

@@ -20,6 +20,7 @@ type folderView struct {
 	SenderName   string
 	PageNote     string
 	Reply        string         // the upload page, if the link allows replies
+	AddsFiles    bool           // the uploads go to the linked folder
 	Reshare      []expiryChoice // empty if the folder cannot be reshared
 	Verified     bool           // the browser has an email verification cookie
 	Partner      *partnerView
@@ -58,6 +59,7 @@ func (g *Gateway) folderPage(w http.ResponseWriter, r *http.Request, l link, req
 		SenderName: web.Printable(opened.SenderName),
 		PageNote:   opened.PageNote,
 		Reply:      g.replyURL(opened.AllowsReply, req.Token),
+		AddsFiles:  opened.AddsFiles,
 		List:       g.newFileList(lang, opened.Limited),
 	}
 	// Inside is set for a subfolder of the linked folder. PassOn means that the link may be reshared.

@@ -106,6 +106,7 @@ type fileView struct {
 	SenderName       string
 	PageNote         string
 	Reply            string // the upload page, if the link allows replies
+	AddsFiles        bool   // the uploads go to a linked folder
 	Replaced         string // explains, above the button, why the file differs from the one that was sent
 	Preview          previewView
 	Gallery          *galleryView
@@ -127,6 +128,7 @@ type landingView struct {
 	Incoming, Verified bool // as in fileView
 	Partner            *partnerView
 	SenderName, Reply  string // as in fileView
+	AddsFiles          bool   // likewise
 	PageNote           string
 }
 
@@ -151,6 +153,7 @@ func (g *Gateway) filePage(w http.ResponseWriter, r *http.Request, l link, req R
 		SenderName: web.Printable(opened.SenderName),
 		PageNote:   opened.PageNote,
 		Reply:      g.replyURL(opened.AllowsReply, req.Token),
+		AddsFiles:  opened.AddsFiles,
 		Preview:    g.previewOf(req, opened),
 		Gallery:    g.galleryOf(r, l, req, opened),
 	}
@@ -281,6 +284,7 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 		SenderName: web.Printable(landing.SenderName),
 		PageNote:   landing.PageNote,
 		Reply:      g.replyURL(landing.AllowsReply, l.token),
+		AddsFiles:  landing.AddsFiles,
 	}
 	view.Heading = lang.T("recipient.files.title", "count", len(landing.Files))
 	if len(landing.Files) == 0 {

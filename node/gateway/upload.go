@@ -92,6 +92,10 @@ func (g *Gateway) serveUploadPage(w http.ResponseWriter, r *http.Request, l link
 		view.Intro = lang.T("recipient.reply.intro")
 		view.Back = "/m/" + linktypes.Escape(string(l.token))
 	}
+	if link.LinkedFolder != "" {
+		view.Title = lang.T("recipient.add.title")
+		view.Intro = lang.T("recipient.add.intro", "folder", web.Printable(link.LinkedFolder))
+	}
 	view.Sender = web.Printable(link.Owner)
 	view.SenderName = web.Printable(link.OwnerName)
 	view.PageNote = link.Instructions

@@ -57,6 +57,8 @@ type AccessMember struct {
 	FolderMember
 	Group   bool   `json:"group,omitempty"`
 	Through string `json:"through"` // owner, folder (a member of the shared folder) or file (a member of the file)
+
+	Inherited bool `json:"inherited,omitempty"` // a member of a folder above the nested folder
 }
 
 // The values of AccessLink.Kind.
@@ -89,6 +91,8 @@ type AccessLink struct {
 	OlderVersion uint32 `json:"older_version,omitempty"`
 	// no outsider can open it: it requires verification, and accepts only the addresses of colleagues
 	ColleaguesOnly bool `json:"colleagues_only,omitempty"`
+
+	AllowUpload bool `json:"allow_upload,omitempty"` // its recipient can add files to the linked folder
 
 	To       []string `json:"to,omitempty"`       // the recipients; only for the caller's own links
 	Partners []string `json:"partners,omitempty"` // likewise: partners that have a recipient, or have served the link
@@ -134,6 +138,9 @@ type AccessAction struct {
 	Member  *FolderMember `json:"member,omitempty"`  // change or remove a member of the shared folder
 	Link    bool          `json:"link,omitempty"`    // create a link to it, or send it
 	Request bool          `json:"request,omitempty"` // create a file request for the folder
+
+	// restrict a subfolder of a shared folder to its own members, or with false, end that
+	Restricted *bool `json:"restricted,omitempty"`
 }
 
 // An AccessChange holds the side effects of an action on access. It omits the caller, and the members or link that the

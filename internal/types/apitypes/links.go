@@ -30,6 +30,8 @@ type Terms struct {
 	FileRequest bool   `json:"file_request,omitempty"` // for a folder: holders may upload to it, and see nothing
 	Title       string `json:"title,omitempty"`        // of a file request; default: the folder's name
 	UploadLimit int64  `json:"upload_limit,omitempty"` // total bytes that may be uploaded; 0: 10 GB
+	// for one folder: recipients may add files to it, and see those that they added. It implies Each and Proof.
+	AllowUpload bool `json:"allow_upload,omitempty"`
 
 	// plain text of up to 2,000 characters that the link's page shows; for a file request, the instructions
 	PageNote string `json:"page_note,omitempty"`
@@ -135,6 +137,7 @@ type LinkStatus struct {
 	MaxExpiry time.Time `json:"max_expiry,omitzero"` // the link cannot be extended beyond this time
 
 	FileRequest   bool  `json:"file_request,omitempty"`
+	AllowUpload   bool  `json:"allow_upload,omitempty"` // it was created with this option, so uploads go to its folder
 	UploadLimit   int64 `json:"upload_limit,omitempty"` // bytes; 0 if the link accepts no uploads
 	UploadedFiles int64 `json:"uploaded_files,omitempty"`
 	UploadedBytes int64 `json:"uploaded_bytes,omitempty"` // includes unfinished uploads

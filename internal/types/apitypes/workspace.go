@@ -13,6 +13,10 @@ type Favourites struct {
 type Colleagues struct {
 	Enabled bool        `json:"enabled"` // false if an administrator has turned suggestions off
 	Users   []Colleague `json:"users"`   // up to 20
+
+	// If the query is an address: whether it has no account and is outside the organisation's domains. Without Enabled,
+	// only its domain counts.
+	Outsider *bool `json:"outsider,omitempty"`
 }
 
 // A Colleague is another user of the organisation.

@@ -144,6 +144,7 @@ type Opened struct {
 	PassOn      bool    // the holder may derive more restricted links
 	Inside      bool    // the entry is inside a linked folder
 	AllowsReply bool    // the holder may send files back
+	AddsFiles   bool    // with AllowsReply: those files go to the linked folder
 	Siblings    bool    // the link has other files too, which its landing page lists
 	Folder      *Folder // set for a folder, which has no Root, MediaType or Content
 	Message     bool    // the original message is available too; only set for a page
@@ -205,6 +206,7 @@ type Landing struct {
 	Message    bool          // the original message is available too
 
 	AllowsReply bool // the holder may send files back
+	AddsFiles   bool // as in Opened
 	Withdrawn   bool // Files omits a file that was withdrawn or deleted
 	InTrash     bool // the visitor owns the link, and can find such a file in the trash
 	Limited     bool // the files have a download limit
@@ -230,4 +232,5 @@ type UploadLink struct {
 	MaxBytes     int64     // for all uploaders together
 	Full         bool      // a limit has been reached
 	Uploader     string    // the client's verified address, if any
+	LinkedFolder string    // the name of the linked folder, if the link serves it and the uploads go there
 }

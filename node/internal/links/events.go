@@ -29,6 +29,9 @@ func (l *Links) auditShared(s Sharing, shared Shared) {
 		if s.Terms.fileRequest {
 			e.About = "file request"
 		}
+		if s.Terms.uploadsToFolder {
+			e.About = "recipient can add files"
+		}
 		if s.Terms.ForwardedBy != "" {
 			e.About = "passed on"
 			e.By = string(s.Terms.ForwardedBy)

@@ -58,6 +58,11 @@ func (l *Links) parseTerms(t apitypes.Terms) (Terms, authz.Mode, error) {
 		title:        strings.TrimSpace(t.Title),
 		pageNote:     pageNote,
 	}
+	if t.AllowUpload { // a link serves the uploads that were made through it, so it must be for one person
+		terms.uploadsToFolder = true
+		terms.Each = true
+		terms.Proof = true
+	}
 	for _, text := range t.To {
 		a, err := authz.ParseTypedAddress(text)
 		if err != nil {
@@ -294,6 +299,7 @@ func (d *describer) status(g *authz.Grant) (apitypes.LinkStatus, error) {
 
 		MaxExpiry:   g.TokenExpiry(),
 		FileRequest: g.UploadOnly,
+		AllowUpload: g.UploadsToFolder,
 		Internal:    len(g.Internal) > 0,
 	}
 	if g.ForwardedBy != "" {

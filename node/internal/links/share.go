@@ -100,8 +100,14 @@ func (l *Links) shareEach(ctx context.Context, sharings []Sharing) []error {
 	return errs
 }
 
+var errNeedsOneFolder = errhint.Add(errkind.Invalidf("recipients can add files only through a link to one folder"),
+	"let them reply with files instead")
+
 // prepareSharing completes the terms and recipients of s, and waits for the virus scans.
 func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
+	if s.Terms.uploadsToFolder && len(s.Files) != 1 {
+		return errNeedsOneFolder
+	}
 	if err := s.Terms.prepare(ctx, l, s.Sending); err != nil {
 		return err
 	}
@@ -338,6 +344,9 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 
 	if s.Terms.fileRequest {
 		return grantedEntry{}, errkind.Invalidf("a file request needs a folder, not a file")
+	}
+	if s.Terms.uploadsToFolder {
+		return grantedEntry{}, errNeedsOneFolder
 	}
 	mode := s.Mode
 	// It must be in one of the sender's shared folders, unless the link that is being passed on serves it.

@@ -9,8 +9,10 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/internal/cluster/feature"
 	"github.com/valise-mail/valise/node/internal/links/linksettings"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/replication"
@@ -40,6 +42,8 @@ type Terms struct {
 
 	fileRequest bool
 	title       string // of a file request
+
+	uploadsToFolder bool // see authz.Grant.UploadsToFolder
 }
 
 // An origin is the way in which a link is created.
@@ -61,6 +65,7 @@ func (t Terms) newGrant(id authz.GrantID, created time.Time) authz.Grant {
 	g.Internal = t.internal
 	g.ForwardedBy = t.ForwardedBy
 	g.Renewal = t.Renewal
+	g.UploadsToFolder = t.uploadsToFolder
 	linksettings.Assign(&g, t.LinkSettings)
 	// Keep the expiry out of the token, so that the link can be extended. A reshareable token needs it, because links are
 	// derived from it offline, and the expiry of mail is the operator's decision.
@@ -168,6 +173,10 @@ func (t Terms) check(ctx context.Context, l *Links, s authz.Sending) error {
 	}
 	if err := linksettings.Check(t.LinkSettings, linksettings.Kind{IsFileRequest: t.fileRequest}); err != nil {
 		return err
+	}
+	if t.uploadsToFolder && !l.Cluster.Supports(feature.FolderUploads) {
+		return errhint.Add(fmt.Errorf("let recipients add files to a folder: %w", apitypes.ErrUpgradePending),
+			"until then, let them reply with files")
 	}
 	if t.Notify {
 		if err := l.checkCanNotify(ctx, s.Account, s.From); err != nil {

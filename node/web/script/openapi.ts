@@ -29,6 +29,8 @@ export type AccessAction = {
   member?: FolderMember
   /** create a file request for the folder */
   request?: boolean
+  /** restrict a subfolder of a shared folder to its own members, or with false, end that */
+  restricted?: boolean
   /** restore the folder to this time */
   rewind?: string
   /** convert the folder to a shared folder */
@@ -57,6 +59,8 @@ export type AccessChange = {
 
 /** An AccessLink is a working link. It never includes the URL. */
 export type AccessLink = {
+  /** its recipient can add files to the linked folder */
+  allow_upload?: boolean
   /** no outsider can open it: it requires verification, and accepts only the addresses of colleagues */
   colleagues_only?: boolean
   created: string
@@ -104,6 +108,8 @@ export type AccessMember = {
   /** Former marks, in a response, a member whose address has since been reassigned. The address's current owner gets no access from this entry. */
   former?: boolean
   group?: boolean
+  /** a member of a folder above the nested folder */
+  inherited?: boolean
   /** May is the access right: read, write, or manage, which includes changing the members. In a request, "none" removes the member. */
   may: string
   /** in a response: the user's display name */
@@ -295,6 +301,8 @@ export type Colleague = {
 export type Colleagues = {
   /** false if an administrator has turned suggestions off */
   enabled: boolean
+  /** If the query is an address: whether it has no account and is outside the organisation's domains. Without Enabled, only its domain counts. */
+  outsider?: boolean
   /** up to 20 */
   users: Colleague[]
 }
@@ -587,11 +595,17 @@ export type FolderMember = {
 
 /** FolderMembers lists the members of a shared folder or file, including addresses that have no account yet. */
 export type FolderMembers = {
+  /** the members of the folders above it, unless it is restricted */
+  inherited?: FolderMember[]
   members: FolderMember[]
+  /** the folder is inside another shared folder */
+  nested?: boolean
   /** Remaining, in the response to a change, is the member's access that exceeds the right that was set. */
   remaining?: RemainingAccess[]
   /** RemainingFiles, after a user was removed from a folder, has the paths of its files that are still shared with them. */
   remaining_files?: string[]
+  /** it is nested, and has only Members */
+  restricted?: boolean
 }
 
 /** SearchResult lists the matching entries with their paths. */
@@ -675,6 +689,8 @@ export type LinkChange = {
 
 /** LinkDetails describes one link for its owner. */
 export type LinkDetails = {
+  /** it was created with this option, so uploads go to its folder */
+  allow_upload?: boolean
   /** Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links. */
   codes_failing?: boolean
   created: string
@@ -770,6 +786,8 @@ export type LinkPolicy = {
 
 /** LinkStatus describes a link's grant and its usage. */
 export type LinkStatus = {
+  /** it was created with this option, so uploads go to its folder */
+  allow_upload?: boolean
   /** Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links. */
   codes_failing?: boolean
   created: string
@@ -944,6 +962,8 @@ export type MySharedFolder = {
   from_outside?: boolean
   /** never changes */
   id: string
+  /** the caller has access as a member of the folder above */
+  inherited?: boolean
   /** only in content searches */
   match?: SearchMatch
   /** read, write or manage */
@@ -951,6 +971,8 @@ export type MySharedFolder = {
   /** according to the client's clock */
   modified?: string
   name: string
+  /** it is inside another shared folder, whose usage and quota are given */
+  nested?: boolean
   /** the member has not marked the folder as seen yet */
   new?: boolean
   /** only in listings and searches that request it */
@@ -965,6 +987,8 @@ export type MySharedFolder = {
   path?: string
   /** bytes; absent: unlimited */
   quota?: number
+  /** it is nested, and has only its own members */
+  restricted?: boolean
   /** the entry is a shared folder */
   shared?: boolean
   /** bytes of the newest version */
@@ -1116,6 +1140,8 @@ export type RemainingAccess = {
   folder: string
   /** the group that gives the access; absent: it was given to the user directly */
   group?: string
+  /** instead, it comes from the folder above */
+  inherited?: boolean
   /** read, write or manage */
   may: string
   /** the name it was created with */
@@ -1271,11 +1297,13 @@ export type SettingsChange = {
 
 /** ShareFolderRequest creates a shared folder. */
 export type ShareFolderRequest = {
-  /** instead of Name: id of a private folder to convert, keeping ids, versions and links */
+  /** instead of Name: id of a folder that the caller owns or manages; it keeps its ids, versions and links */
   folder?: string
   /** in addition to the caller, who becomes a manager */
   members?: FolderMember[]
   name?: string
+  /** for a folder inside a shared one: whether it has only its own members, among them the caller; absent: unchanged */
+  restricted?: boolean
 }
 
 /** ShareFolderResponse is a folder that was shared. */
@@ -1358,6 +1386,8 @@ export type SlimmedMessage = {
 export type Terms = {
   /** holders of the link may send files back */
   allow_reply?: boolean
+  /** for one folder: recipients may add files to it, and see those that they added. It implies Each and Proof. */
+  allow_upload?: boolean
   /** download limit per file; 0: unlimited */
   downloads?: number
   /** create a separate link for each recipient */
@@ -1461,6 +1491,8 @@ export type nothing = Record<string, never>
 export type sharing = {
   /** holders of the link may send files back */
   allow_reply?: boolean
+  /** for one folder: recipients may add files to it, and see those that they added. It implies Each and Proof. */
+  allow_upload?: boolean
   /** download limit per file; 0: unlimited */
   downloads?: number
   /** create a separate link for each recipient */

@@ -173,6 +173,8 @@ func (c *Call) TermsFlags(terms *api.Terms) {
 	c.NewestFlag(terms)
 	c.Flags.BoolVar(&terms.Notify, "notify", false, "email the sender about the first download")
 	c.Flags.BoolVar(&terms.AllowReply, "allow-reply", false, "let recipients send files back through the link")
+	c.Flags.BoolVar(&terms.AllowUpload, "allow-upload", false,
+		"for a folder: let the recipients add files to it; implies --each and --verify-email")
 }
 
 // NewestFlag declares --newest.

@@ -83,6 +83,9 @@ func formatLinkState(link api.LinkStatus) string {
 	if link.FileRequest {
 		state += ", file request"
 	}
+	if link.AllowUpload && link.UploadLimit > 0 {
+		state += ", can add files"
+	}
 	if link.UploadLimit > 0 {
 		state += fmt.Sprintf(", %s received (%s of %s)", Plural(int(link.UploadedFiles), "file"),
 			i18n.English.Size(link.UploadedBytes), i18n.English.Quota(link.UploadLimit))

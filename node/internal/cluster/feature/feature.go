@@ -34,6 +34,7 @@ const (
 	LDAP              Feature = "0.4.0" // neither reads the directory nor asks it for logins
 
 	AccessRequests Feature = "0.5.0" // has no form for them, and drops a request about an expired link
+	FolderUploads  Feature = "0.5.0" // stores the files that are added through a folder link as replies
 	LDAPDisputes   Feature = "0.5.0" // adopts or deactivates an account that was declared local
 	NestedFolders  Feature = "0.5.0" // shows restricted folders in their parent, and ignores inherited members
 	Replacements   Feature = "0.5.0" // does not lead from the URL of a replaced file to the right one

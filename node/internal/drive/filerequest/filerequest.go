@@ -1,4 +1,5 @@
-// Package filerequest receives the files that outsiders upload through a link, for a file request or as a reply.
+// Package filerequest receives the files that outsiders upload through a link, for a file request, as a reply, or to
+// a linked folder.
 //
 // An outsider uses the drive's resumable uploads on behalf of the link's owner, so files are scanned and count against the
 // quota like any other. This package makes sure that the outsider learns nothing about the drive. It chooses the
@@ -95,7 +96,12 @@ func (r *Receiver) Store(ctx context.Context, request linktypes.Request, from, n
 func (r *Receiver) BeginUpload(
 	ctx context.Context, caller authtypes.Caller, request apitypes.UploadRequest,
 ) (state apitypes.UploadState, err error) {
-	defer func() { err = r.publicError(ctx, err) }()
+	defer func() {
+		err = r.publicError(ctx, err)
+		if errors.Is(err, errNoSpace) {
+			r.library.Notices.QueueLimitNotice(ctx, caller.Link)
+		}
+	}()
 	access, err := r.authorise(ctx)
 	if err != nil {
 		return state, err
@@ -164,7 +170,15 @@ func (r *Receiver) transfer(
 	if errors.Is(err, linktypes.ErrUploadRejected) || errors.Is(err, errNoSpace) {
 		r.discard(ctx, caller, id)
 	}
+	if errors.Is(err, errNoSpace) || state.Entry != nil && r.isFull(ctx) {
+		r.library.Notices.QueueLimitNotice(ctx, caller.Link)
+	}
 	return state, err
+}
+
+func (r *Receiver) isFull(ctx context.Context) bool {
+	access, err := r.authorise(ctx)
+	return err == nil && access.Full
 }
 
 // CancelUpload implements api.Uploads.

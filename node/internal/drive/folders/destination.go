@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/node/audit"
 	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/drive/uploads"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/adminlog"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
 	"github.com/valise-mail/valise/replication"
@@ -42,10 +43,14 @@ type finishedUpload struct{ *newVersion }
 
 func (u finishedUpload) Commit(tx *replication.Tx) (apitypes.DriveEntry, error) {
 	err := u.commit(tx)
-	if err == nil && u.caller.IsOutsider() {
-		err = u.folders.RecordReceived(tx, u.caller.Link, authz.FileID(u.entry.ID), u.Now)
+	if err != nil || !u.caller.IsOutsider() {
+		return u.entry, err
 	}
-	return u.entry, err
+	file := authz.FileID(u.entry.ID)
+	if err := linkstate.RecordOwnUpload(tx, u.caller.Link, file); err != nil {
+		return u.entry, err
+	}
+	return u.entry, u.folders.RecordReceived(tx, u.caller.Link, file, u.Now)
 }
 
 func (u finishedUpload) Audit() {

@@ -31,7 +31,8 @@ type Audience struct {
 // A Member is a user, a group or an invited address.
 type Member struct {
 	drivetree.Grantee
-	Through string // as in apitypes.AccessMember
+	Through   string // as in apitypes.AccessMember
+	Inherited bool   // likewise
 }
 
 // A Link is a working link to one file or folder.
@@ -205,19 +206,23 @@ func (r *Reader) driveMembers(drive authz.AccountID) ([]Member, error) {
 	_, err := drivetree.LoadShared(r.tx, drive)
 	if errors.Is(err, drivetree.ErrNotFound) {
 		owner := drivetree.Grantee{Account: drive, Name: auditlog.AddressOf(r.tx, string(drive)), Right: drivetree.Manage}
-		return []Member{{owner, apitypes.ThroughOwner}}, nil
+		return []Member{{Grantee: owner, Through: apitypes.ThroughOwner}}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	grantees, ownErr := drivetree.Grantees(r.tx, drive)
 	inherited, err := drivetree.InheritedGrantees(r.tx, drive)
-	return membersOf(append(grantees, inherited...), apitypes.ThroughFolder), errors.Join(ownErr, err)
+	members := membersOf(grantees, apitypes.ThroughFolder)
+	for _, g := range inherited {
+		members = append(members, Member{Grantee: g, Through: apitypes.ThroughFolder, Inherited: true})
+	}
+	return members, errors.Join(ownErr, err)
 }
 
 func membersOf(grantees []drivetree.Grantee, through string) (members []Member) {
 	for _, g := range grantees {
-		members = append(members, Member{g, through})
+		members = append(members, Member{Grantee: g, Through: through})
 	}
 	return members
 }

@@ -29,7 +29,7 @@ type Viewer struct {
 func (v Viewer) Describe(members []Member, links []*Link) (apitypes.Audience, error) {
 	result := apitypes.Audience{Members: []apitypes.AccessMember{}, Links: []apitypes.AccessLink{}}
 	for _, m := range members {
-		member := apitypes.AccessMember{FolderMember: v.Member(m.Grantee), Group: m.Group, Through: m.Through}
+		member := apitypes.AccessMember{FolderMember: v.Member(m.Grantee), Group: m.Group, Through: m.Through, Inherited: m.Inherited}
 		result.Members = append(result.Members, member)
 	}
 	slices.SortFunc(result.Members, func(a, b apitypes.AccessMember) int { // owner, folder, file
@@ -147,6 +147,7 @@ func (v Viewer) describeLink(l *Link, m message) (link apitypes.AccessLink, err 
 		PageNote:     m.PageNote != nil,
 
 		ColleaguesOnly: l.ColleaguesOnly,
+		AllowUpload:    g.UploadsToFolder && g.MaxUploadBytes > 0,
 	}
 	switch {
 	case g.UploadOnly:

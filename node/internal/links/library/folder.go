@@ -93,6 +93,7 @@ func (l *Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *auth
 		SenderName:  senderName(tx, &d.Grant),
 		PageNote:    l.pageNoteFor(tx, r, &d.Grant),
 		AllowsReply: linkstate.UploadsOf(tx, &d.Grant).Allowed,
+		AddsFiles:   d.Grant.UploadsToFolder,
 		Sent:        d.Sent,
 		Expires:     linkExpiry(d.Claims, d.Grant),
 		Modified:    e.Changed,

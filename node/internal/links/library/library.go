@@ -104,6 +104,7 @@ func (l *Library) Landing(ctx context.Context, r linktypes.Request) (*linktypes.
 			SenderName:  senderName(tx, &decision.Grant),
 			PageNote:    l.Core.PageNote(tx, &decision.Grant),
 			AllowsReply: linkstate.UploadsOf(tx, &decision.Grant).Allowed,
+			AddsFiles:   decision.Grant.UploadsToFolder,
 			Sent:        blobs.MessageDate(tx, &decision.Grant),
 			Expires:     linkExpiry(decision.Claims, decision.Grant),
 			Limited:     decision.Grant.MaxDownloads > 0,

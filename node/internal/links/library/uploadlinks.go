@@ -11,8 +11,9 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// Two kinds of link accept uploads. A file request is a grant for a folder that allows no reading. A link with "reply with
-// files" is an ordinary one, whose uploads go to the sender's Replies folder.
+// Three kinds of link accept uploads. A file request is a grant for a folder that allows no reading. A link with "reply with
+// files" is an ordinary one, whose uploads go to the sender's Replies folder. A folder link for one verified address can
+// store them in its folder instead.
 
 // An UploadAccess is the permission to upload files through a link.
 type UploadAccess struct {
@@ -47,6 +48,10 @@ func (l *Library) AuthoriseUpload(ctx context.Context, r linktypes.Request) (acc
 			access.Folder = g.Files[0].File
 			access.Title = g.Files[0].Name
 			access.Instructions = l.Core.PageNote(tx, g)
+		}
+		if g.UploadsToFolder {
+			access.Folder = g.Files[0].File
+			access.LinkedFolder = g.Files[0].Name
 		}
 		r.Claim = "" // a download URL does not identify an uploader
 		uploader, _ := l.verifiedRecipient(r, &authz.Decision{Grant: *g})

@@ -41,6 +41,7 @@ var noticePrefix = []byte("nj")
 const (
 	downloadNotice = 'd'
 	uploadNotice   = 'u'
+	limitNotice    = 'l'
 	// The keys of these have a suffix, because a link can have several.
 	questionNotice = 'q'
 	forwardNotice  = 'f'
@@ -196,11 +197,14 @@ func (s *Notifier) sendNotice(ctx context.Context, kind byte, id authz.GrantID, 
 		mail.Account = g.Account
 		mail.Sender = g.Sender
 		mail.To = g.Sender
-		if kind == uploadNotice {
+		switch kind {
+		case uploadNotice:
 			mail.Compose = s.uploadNoticeText(tx, &g, n)
-			return nil
+		case limitNotice:
+			mail.Compose, err = s.limitNoticeText(tx, &g, n)
+		default:
+			mail.Compose, err = s.downloadNoticeText(tx, &g, n)
 		}
-		mail.Compose, err = s.downloadNoticeText(tx, &g, n)
 		return err
 	})
 	if errors.Is(err, authz.ErrNotFound) || errors.Is(err, authz.ErrNotYours) {
@@ -269,7 +273,7 @@ func (s *Notifier) uploadNoticeText(tx authz.Reader, g *authz.Grant, n notice) n
 
 	return func(lang i18n.Lang) (subject, text string) {
 		subject = lang.T("mail.received.subject_reply", "name", repliedTo)
-		if g.UploadOnly {
+		if g.UploadOnly || g.UploadsToFolder {
 			subject = lang.T("mail.received.subject", "name", name)
 		}
 		return subject, lang.T("mail.received.body", "count", n.Count, "files", list.String(), "link", folder)

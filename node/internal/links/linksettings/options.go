@@ -32,6 +32,8 @@ func checkCombination(t apitypes.Terms) error {
 		return errkind.Invalidf("a reused link keeps its own settings, so no other options can be given")
 	case t.Title != "" && !t.FileRequest:
 		return errkind.Invalidf("only a file request has a title")
+	case t.AllowUpload && t.FileRequest:
+		return errkind.Invalidf("a file request shows no files, so it cannot also be a folder link that allows uploads")
 	case t.PageNote != "" && t.PassOn:
 		return errkind.Invalidf("a link with a note cannot be reshared, because its new recipients would see the note")
 	}
@@ -57,5 +59,5 @@ func CleanPageNote(note string) (string, error) {
 func NeedsLink(t apitypes.Terms, policy apitypes.LinkPolicy) bool {
 	defaultExpiry := time.Duration(policy.DefaultExpiryDays) * 24 * time.Hour // the web app always fills it in
 	isRestricted := t.Proof || t.Password != "" || t.Downloads > 0 || t.Expires != 0 && t.Expires != defaultExpiry
-	return isRestricted || t.AllowReply || t.FileRequest || t.Notify || t.PageNote != ""
+	return isRestricted || t.AllowReply || t.AllowUpload || t.FileRequest || t.Notify || t.PageNote != ""
 }

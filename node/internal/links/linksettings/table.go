@@ -134,9 +134,9 @@ var table = []setting{
 		field: "MaxUploadBytes",
 		label: "uploads",
 		create: func(s *values, t apitypes.Terms, _ time.Time) error {
-			acceptsUploads := t.AllowReply || t.FileRequest
+			acceptsUploads := t.AllowReply || t.AllowUpload || t.FileRequest
 			if t.UploadLimit < 0 || t.UploadLimit > 0 && !acceptsUploads {
-				return errkind.Invalidf("an upload limit must be positive, and needs a file request or a link that allows replies")
+				return errkind.Invalidf("an upload limit must be positive, and needs a file request or a link that allows replies or uploads")
 			}
 			if acceptsUploads {
 				s.MaxUploadBytes = cmp.Or(t.UploadLimit, apitypes.DefaultUploadLimit)

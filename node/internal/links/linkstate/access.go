@@ -24,6 +24,7 @@ type Access struct {
 	frozen   bool            // the sender was offboarded, so the link does not follow changes
 	folder   authz.FileID    // the linked folder, if any
 	snapshot string          // set if that folder has moved to another drive
+	uploads  string          // the snapshot of the files that were added through the link, if it allows that
 }
 
 // accessOf returns the access that a grant has to a drive.
@@ -60,8 +61,8 @@ func accessOf(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (Access,
 }
 
 // VisibleEntry returns an entry of a linked folder as the link shows it, or drivetree.ErrNotFound if the link does not
-// serve it. A link never serves the files that were received in the linked folder, nor a shared folder inside it, unless that
-// is nested and not restricted. It then returns that folder's root.
+// serve it. A link never serves the files that the linked folder has received through other links, nor a shared folder
+// inside it, unless that is nested and not restricted. It then returns that folder's root.
 func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
 	if e.Shared != "" && !drivetree.IsOpenSubfolder(tx, e) {
 		return e, drivetree.ErrNotFound
@@ -74,11 +75,14 @@ func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 }
 
 func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
+	if own, err := a.ownUpload(tx, e); !errors.Is(err, drivetree.ErrNotFound) {
+		return own, err
+	}
 	if receiver, err := a.OmitsReceived(tx, e); err != nil || receiver != "" {
 		return e, cmp.Or(err, drivetree.ErrNotFound)
 	}
 	if a.snapshot != "" {
-		return a.inSnapshot(tx, e)
+		return inSnapshot(tx, e, a.snapshot)
 	}
 	if !a.frozen {
 		return e, nil

@@ -142,12 +142,13 @@ func (f *File) loadFolder(tx authz.Reader, g *authz.Grant) (err error) {
 		return err
 	}
 	if snapshot := string(f.granted.Kept); snapshot != "" { // like a sent version, it needs no right to the drive
-		f.Access = Access{folder: f.ID, snapshot: snapshot}
+		f.Access = Access{folder: f.ID, snapshot: snapshot, uploads: uploadsSnapshot(g)}
 		f.Frozen = true
 		return nil
 	}
 	f.Access, err = accessOf(tx, g, f.Folder.Drive)
 	f.Access.folder = f.ID
+	f.Access.uploads = uploadsSnapshot(g)
 	if f.Access.right < drivetree.Manage {
 		f.Unavailable = "the sender no longer manages the folder"
 	}
@@ -202,7 +203,7 @@ func (f *File) loadVersions(tx authz.Reader, g *authz.Grant, granted authz.Grant
 	return nil
 }
 
-// Uploads is the state of a file request, or of the replies to a link.
+// Uploads is the state of a file request, or of the files that a link's holders add or send back.
 type Uploads struct {
 	Allowed bool
 	Full    bool // running uploads may finish, but no other can start
@@ -222,7 +223,7 @@ func UploadsOf(tx authz.Reader, g *authz.Grant) Uploads {
 
 // ownerCanReceive is false once the owner has left, even if their links were kept, because nobody would get the files.
 func ownerCanReceive(tx authz.Reader, g *authz.Grant) bool {
-	if g.UploadOnly {
+	if g.UploadOnly || g.UploadsToFolder {
 		folder, err := LiveFolder(tx, g.Files[0].File)
 		if err != nil || drivetree.RightOf(tx, g.Account, folder.Drive) < drivetree.Manage {
 			return false

@@ -28,10 +28,10 @@ func (f *File) loadKeptVersion(tx authz.Reader) error {
 	return err
 }
 
-// inSnapshot returns an entry as it was when its folder was moved, or drivetree.ErrNotFound.
-func (a Access) inSnapshot(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
+// inSnapshot returns an entry with the content that it has in the named snapshot, or drivetree.ErrNotFound.
+func inSnapshot(tx authz.Reader, e drivetree.Entry, name string) (drivetree.Entry, error) {
 	snapshots, err := drivetree.Snapshots(tx, e.ID)
-	root, included := snapshots[a.snapshot]
+	root, included := snapshots[name]
 	switch {
 	case err != nil:
 		return e, err
