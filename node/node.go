@@ -319,7 +319,7 @@ func (n *Node) wireDrives(c Config) {
 		Feed:      &changefeed.Feed{Cluster: n.cluster, Lifecycle: n.lifecycle, Uploads: resumable, RestoredAt: links.RestoredAt},
 		Members: &membership.Members{
 			Cluster: n.cluster, Lifecycle: n.lifecycle, Mailboxes: n.mailboxes, Language: c.pageLanguage(), App: n.appOrigin,
-			AccessChanged: resumable.CancelDenied,
+			AccessChanged: resumable.CancelDenied, InternalDomains: n.internalDomains,
 		},
 		RecordReceived: n.linkNotices.RecordUpload,
 		// Deletion receipts list the backups that may still contain the deleted file.

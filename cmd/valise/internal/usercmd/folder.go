@@ -95,6 +95,7 @@ valise folder share --restrict=false Projects/Salaries`,
 			return err
 		}
 		c.warn(warnings)
+		c.warnOfOutsiders(ctx, client, r.Members...)
 		c.WarnOfRemainingAccess(shared.Remaining)
 		if c.JSON {
 			return c.PrintJSON(shared)
@@ -176,6 +177,9 @@ valise folder members Projects carl@example.org none`,
 			return err
 		}
 		c.warn(warnings)
+		if change != nil && !removing {
+			c.warnOfOutsiders(ctx, client, api.FolderMember{Address: c.Flags.Arg(1)})
+		}
 		// Remaining describes access that the member still has despite the change, such as through a group.
 		c.WarnOfRemainingAccess(resp.Remaining)
 		if removing && !resp.Nested { // a subfolder is kept

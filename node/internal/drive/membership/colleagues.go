@@ -8,11 +8,17 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/drive/drivetx"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/orgsettings"
 	"github.com/valise-mail/valise/replication"
 )
 
 const maxColleagues = 20
+
+// isOutsider reports whether an address has no account and is outside the organisation's domains.
+func (s *Members) isOutsider(tx authz.Reader, address authz.Address) bool {
+	return driveview.AccountAt(tx, address) == "" && !authz.IsColleague(tx, s.InternalDomains(), address)
+}
 
 // Colleagues returns active users whose name or first address contains text, unless an administrator has turned that off.
 func (s *Members) Colleagues(ctx context.Context, caller authtypes.Caller, text string) (result apitypes.Colleagues, err error) {
@@ -20,6 +26,12 @@ func (s *Members) Colleagues(ctx context.Context, caller authtypes.Caller, text 
 	err = drivetx.View(ctx, s.Cluster, func(tx *replication.Tx) error {
 		policy, err := orgsettings.LoadPolicy(tx)
 		result = apitypes.Colleagues{Enabled: !policy.HideDirectory, Users: []apitypes.Colleague{}}
+		if address, parseErr := authz.ParseTypedAddress(text); parseErr == nil {
+			if policy.HideDirectory { // the answer must be the same for the whole domain
+				address = authz.Address("*@" + address.Domain())
+			}
+			result.Outsider = new(s.isOutsider(tx, address))
+		}
 		if err != nil || policy.HideDirectory || len(query) == 0 {
 			return err
 		}

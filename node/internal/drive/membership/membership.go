@@ -23,6 +23,8 @@ type Members struct {
 	Language  i18n.Lang // of notices, unless their recipient has chosen one
 	// App returns the URL of the app server. The function or its result is nil if the URL is unknown.
 	App func() *url.URL
+	// InternalDomains returns the patterns for authz.IsColleague.
+	InternalDomains func() []string
 	// AccessChanged is called after an account may have lost write access somewhere.
 	AccessChanged func(context.Context, authz.AccountID)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -18,11 +20,15 @@ import (
 // noticeRetryPeriod is how long delivery of a shared-folder notification is retried.
 const noticeRetryPeriod = 3 * 24 * time.Hour
 
-// DueNotices lists the notices about shared folders and files, for package notices.
+// DueNotices lists the notices about shared folders and files, for package notices. A notice asks its recipient to log in,
+// so it waits until they can. If it expires first, it is dropped.
 func (s *Members) DueNotices(_ context.Context, now time.Time) (due []notices.Notice, err error) {
 	var pending []drivetree.Notice
 	err = s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		pending, err = drivetree.PendingNotices(tx)
+		pending = slices.DeleteFunc(pending, func(n drivetree.Notice) bool {
+			return now.Sub(n.At) < noticeRetryPeriod && !s.canGetLogin(tx, n.To)
+		})
 		return err
 	})
 	for _, n := range pending {
@@ -46,6 +52,9 @@ func (s *Members) sendNotice(ctx context.Context, n drivetree.Notice) error {
 	var sender authz.Address
 	var item sharedItem
 	err := s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
+		if !s.canGetLogin(tx, n.To) {
+			return nil
+		}
 		item, err = itemOfNotice(tx, n)
 		if err != nil {
 			return err
@@ -68,6 +77,20 @@ func (s *Members) sendNotice(ctx context.Context, n drivetree.Notice) error {
 		Account: n.By, Sender: sender, To: n.To, Lang: s.Language,
 		Compose: func(lang i18n.Lang) (subject, text string) { return item.compose(lang, sender, appLink) },
 	})
+}
+
+// canGetLogin is false for an outsider, unless a login provider admits their domain.
+func (s *Members) canGetLogin(tx authz.Reader, address authz.Address) bool {
+	if !s.isOutsider(tx, address) {
+		return true
+	}
+	admitsDomain := func(rule authz.Admission) bool { return strings.EqualFold(rule.Domain, address.Domain()) }
+	for provider := range authz.Providers(tx) {
+		if slices.ContainsFunc(provider.Admits, admitsDomain) {
+			return true
+		}
+	}
+	return false
 }
 
 // A sharedItem is the folder or file of a notification, with the recipient's current right to it.
