@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/drive/drivetx"
 	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/drive/membership"
 	"github.com/valise-mail/valise/node/internal/links/audience"
@@ -71,13 +72,14 @@ func checkAction(a apitypes.AccessAction) error {
 	count := 0
 	for _, isSet := range []bool{
 		len(a.Steps) > 0, a.Copy != nil, !a.Rewind.IsZero(), a.Upload, a.Share, a.Member != nil, a.Link, a.Request,
+		a.Restricted != nil,
 	} {
 		if isSet {
 			count++
 		}
 	}
 	if count != 1 {
-		return errkind.Invalidf("expected exactly one of steps, copy, rewind, upload, share, member, link and request")
+		return errkind.Invalidf("expected exactly one of steps, copy, rewind, upload, share, member, link, request and restricted")
 	}
 	if len(a.Steps) > apitypes.MaxSteps {
 		return errkind.Invalidf("too many steps: got %d, the limit is %d", len(a.Steps), apitypes.MaxSteps)
@@ -124,6 +126,8 @@ func (p *preview) run(a apitypes.AccessAction) error {
 		return err
 	case a.Share && e.Shared == "":
 		return p.share(e.Entry)
+	case a.Restricted != nil:
+		return p.restrict(e, *a.Restricted)
 	}
 	return nil
 }
@@ -274,6 +278,29 @@ func (p *preview) share(folder drivetree.Entry) error {
 		return err
 	}
 	return p.compare(folder, tx.newID)
+}
+
+// restrict previews a restriction or its end. Like share, it does not examine the contents of a folder that must be
+// converted first.
+func (p *preview) restrict(folder driveview.Entry, restricted bool) error {
+	if err := folder.Require(drivetree.Manage); err != nil {
+		return err
+	}
+	tx := p.after
+	id := cmp.Or(folder.Shared, authz.AccountID(folder.ID))
+	if folder.Shared == "" {
+		err := tx.folders.Members.BeginHandover(tx.Tx, tx.caller, folder.ID, drivetree.SharedWith(tx, tx.caller.Account), tx.newID, tx.Now)
+		if err != nil {
+			return err
+		}
+	}
+	if err := membership.Restrict(tx.Tx, id, restricted, drive.NewFileID(), drivetx.ActorOf(tx, tx.caller, tx.Now)); err != nil {
+		return err
+	}
+	if folder.Shared == "" {
+		return p.compare(folder.Entry, tx.newID)
+	}
+	return p.compareSubtree(folder.Entry)
 }
 
 // changeMember finds the links that stop or resume. A folder link works only while its sender is a manager, and a file
