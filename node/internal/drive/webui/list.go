@@ -129,7 +129,9 @@ func (p *Page) loadListing(r *http.Request, caller authtypes.Caller, v *listView
 		v.AcceptsUploads = false
 		var folders []apitypes.DriveEntry
 		for _, f := range v.InitialState.Shared.Folders {
-			folders = append(folders, f.DriveEntry)
+			if !f.Inherited { // the user finds it in the folder above
+				folders = append(folders, f.DriveEntry)
+			}
 		}
 		if !q.Has("after") {
 			v.Entries = append(folders, v.Entries...)

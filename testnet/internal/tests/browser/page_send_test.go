@@ -169,8 +169,8 @@ func TestShareWithUsersRecipientsAndChat(t *testing.T) {
 	u.WaitForText("Sent to client@example.net.")
 	u.waitForRows("Attachments", "Tender")
 	u.waitForContent(otherDrive, "Tender/plan.txt", "plan")
-	if got := u.downloadsFor("client@example.net"); len(got) != 1 || !strings.Contains(got[0], "plan.txt") {
-		t.Errorf("the link serves %q, want one archive with plan.txt", got)
+	if got := u.downloadsFor("client@example.net"); len(got) != 0 {
+		t.Errorf("the link serves %q without a code", got)
 	}
 	if _, err := otherDrive.BatchUpdate(u.ctx, api.DriveStep{Make: "Tender/mine"}); err == nil {
 		t.Error("a viewer was able to create a folder")

@@ -50,7 +50,7 @@ function linkItem(entry: Entry, link: AccessLink, usage?: Link) {
 
 function memberItem(entry: Entry, member: AccessMember & Member, editable: boolean, isLast: boolean) {
   const isSelf = isOwnAddress(member.address)
-  const isInherited = member.through === 'folder' && !entry.shared
+  const isInherited = member.inherited || (member.through === 'folder' && !entry.shared)
   const source = entry.folder ? folderMemberSource(entry.id) : fileMemberSource(entry)
   const isManager = (entry.shared ? accessTo(entry.id) : accessToEntry(entry)) === 'manage'
   const hasControls = editable && isManager && !isSelf && !isInherited && member.through !== 'owner'
@@ -61,7 +61,10 @@ function memberItem(entry: Entry, member: AccessMember & Member, editable: boole
     member.pending && t('drive.members.pending'),
     member.former && t('drive.members.former'),
     !hasControls && role,
-    isInherited && t('drive.access.through_shared_folder', { folder: sharedFolder(entry.drive)?.name ?? '…' }),
+    isInherited &&
+      (member.inherited
+        ? t('drive.access.inherited')
+        : t('drive.access.through_shared_folder', { folder: sharedFolder(entry.drive)?.name ?? '…' })),
   ]
   const item = listItem(
     isSelf ? t('drive.access.you') : member.name || member.address,
@@ -74,6 +77,7 @@ function memberItem(entry: Entry, member: AccessMember & Member, editable: boole
 /** Creates the section. In the share dialog, members can be edited, and it also says what a new link would omit. */
 export function accessSection(currentEntry: () => Entry, inShareDialog = false) {
   let publicLinks: AccessLink[] = []
+  let sharedInside: string[] = []
   const created = section(t('drive.access.title'), async () => {
     const entry = currentEntry()
     const [access, own] = await Promise.all([
@@ -85,6 +89,7 @@ export function accessSection(currentEntry: () => Entry, inShareDialog = false) 
     const stopped = [...usage.values()].filter(u => u.state !== 'open' && !links.some(l => l.link === u.link))
     const omitted = access.omitted?.filter(omission => inShareDialog || omission.links?.length) ?? []
     publicLinks = links.filter(link => link.own && link.kind === 'link' && !link.inherited && !link.to?.length)
+    sharedInside = omitted.filter(omission => omission.reason === 'shared').map(omission => omission.path)
     return [
       ...omissionNotes(omitted).map(text => element('li', { class: 'outcome' }, text)),
       ...links.map(link => linkItem(entry, link, usage.get(link.link))),
@@ -98,5 +103,5 @@ export function accessSection(currentEntry: () => Entry, inShareDialog = false) 
   })
   created.node.classList.add('access')
   if (inShareDialog) created.node.tabIndex = 0 // it scrolls
-  return { ...created, publicLinks: () => publicLinks }
+  return { ...created, publicLinks: () => publicLinks, sharedInside: () => sharedInside }
 }

@@ -22,6 +22,7 @@ export function linkTerms(link: AccessLink) {
     namesRecipients && !link.proof && t('drive.links.anyone'),
     link.title && t('drive.common.quoted', { name: link.title }),
     link.kind === 'request' && t('drive.access.upload_only'),
+    link.allow_upload && t('drive.access.can_add'),
     link.password && t('drive.links.has_password'),
     link.proof && t('drive.access.verified'),
     link.internal && t('drive.access.internal'),

@@ -43,6 +43,7 @@ function errorMessage(status: number, detail: string) {
   }
   // These conflicts are recognized by the text of the server's error.
   if (detail.includes('has that name')) return t('drive.error.name_taken')
+  if (detail.includes('verification codes and notifications')) return t('drive.error.no_codes', { error: detail })
   if (detail.includes('has the same content as')) return t('drive.replace.same_content')
   return t('drive.error.unexpected', { error: detail || status })
 }

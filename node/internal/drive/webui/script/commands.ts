@@ -19,7 +19,7 @@ import { showsLocation } from './row'
 import { compose } from './compose'
 import { share } from './share'
 import { dayMs, now } from './initialstate'
-import { accessTo, canEdit, canReplace, isLive, select, state, writableFolder } from './state'
+import { accessTo, canEdit, canReplace, isLive, isMembership, select, state, writableFolder } from './state'
 import type { Entry } from './types'
 import { offerEmptyFolders } from './upload/emptyfolders'
 import { chooseFiles, uploadInto } from './upload/intake'
@@ -37,14 +37,12 @@ export function openEntry(entry: Entry) {
   return openViewer(entry, viewerCommands)
 }
 
-export const canTrash = (entries: Entry[]) => entries.length > 0 && entries.every(e => canEdit(e) && !e.shared)
+export const canTrash = (entries: Entry[]) => entries.length > 0 && entries.every(e => canEdit(e) && !isMembership(e))
 
-const canLink = (e: Entry) =>
-  isLive() &&
-  !!e.parent &&
-  !e.may &&
-  e.id !== 'attachments' &&
-  (!e.folder || accessTo(sharedFolderIdOf(e)) === 'manage')
+/** In a folder that the user does not manage, the share dialog says whom to ask. */
+const canOpenShare = (e: Entry) => isLive() && !!e.parent && !e.may && e.id !== 'attachments'
+
+const canLink = (e: Entry) => canOpenShare(e) && (!e.folder || accessTo(sharedFolderIdOf(e)) === 'manage')
 
 async function withDestination(title: string, submitLabel: string, entries: Entry[], action: typeof move) {
   const [folder] = await pick('folder', title, submitLabel, entries)
@@ -82,7 +80,7 @@ export function commandsFor(entries: Entry[]): Command[] {
   if (entries.every(canLink)) {
     add(t('drive.action.send'), 'mail', () => compose(entries))
   }
-  if (single && canLink(single)) {
+  if (single && canOpenShare(single)) {
     add(t('drive.action.share'), 'link', () => share(single))
   }
   if (live || (single && !single.folder)) {
@@ -134,7 +132,7 @@ export function commandsFor(entries: Entry[]): Command[] {
   if (single?.may) {
     add(t('drive.action.remove_access'), 'close', () => leaveSharedFile(single))
   }
-  if (live && single?.shared) {
+  if (live && single && isMembership(single)) {
     add(t('drive.action.leave'), 'close', () => leaveSharedFolder(single))
   }
   return commands
@@ -195,7 +193,7 @@ export function folderCommands(folder: Entry): Commands {
   return [
     showNewFolder && { label: t('drive.action.new_folder'), icon: 'plus', run: () => newFolder(folder) },
     clipboard && writableFolder() && { label: t('drive.action.paste'), icon: 'copy', run: () => paste(folder) },
-    canLink(folder) && { label: t('drive.action.share'), icon: 'link', run: () => share(folder) },
+    canOpenShare(folder) && { label: t('drive.action.share'), icon: 'link', run: () => share(folder) },
     canLink(folder) && { label: t('drive.action.request_files'), icon: 'upload', run: () => requestFiles(folder) },
     { label: t('drive.action.download'), icon: 'download', run: () => download([folder]) },
     { label: t('drive.action.activity'), icon: 'list', run: () => showFolderActivity(folder) },

@@ -4,7 +4,7 @@ import { searchUrl } from './toolbar'
 import { byId, changeDetector, element, icon, setChildren, smallScreen } from './dom'
 import { focusRow } from './list'
 import { navigate, urlParam } from './navigation'
-import { on, refreshShared, sharedFolder, state } from './state'
+import { listedSharedFolders, on, refreshShared, sharedFolder, state } from './state'
 import { coalesce } from './timing'
 import type { SharedFolder } from './types'
 import { isUploading } from './upload/queue'
@@ -13,7 +13,7 @@ import { formatQuota, formatSize, t } from './format'
 const foldersChanged = changeDetector()
 
 function renderSharedFolders() {
-  const { folders } = state.shared
+  const folders = listedSharedFolders()
   if (!foldersChanged(folders.map(f => [f.id, f.path, f.new]))) return
   const links = folders.map(folder =>
     element(
@@ -27,6 +27,11 @@ function renderSharedFolders() {
   setChildren(byId('shared-folders'), ...links)
 }
 
+/** Returns a shared folder, followed by those that the user sees it in, from the inside out. */
+function withEnclosing(folder?: SharedFolder): SharedFolder[] {
+  return folder ? [folder, ...withEnclosing(sharedFolder(folder.drive))] : []
+}
+
 /** Shows the storage used by the current shared folder or, outside shared folders, by the account. */
 function renderStorageUsage(currentShared?: SharedFolder) {
   const { stored, quota } = currentShared ?? state.shared
@@ -35,12 +40,16 @@ function renderStorageUsage(currentShared?: SharedFolder) {
     ? t('drive.storage.used_of_quota', { used, quota: formatQuota(quota) })
     : t('drive.storage.used', { used })
   const meter = !!quota && element('progress', { max: quota, value: stored, 'aria-hidden': 'true' })
-  setChildren(byId('room'), meter, text, currentShared && ` · ${currentShared.name}`)
+  // A nested folder has the quota of the outermost one, which the user may not know.
+  const outermost = withEnclosing(currentShared).at(-1)
+  const name = outermost?.nested ? t('drive.storage.enclosing_folder') : outermost?.name
+  setChildren(byId('room'), meter, text, name && ` · ${name}`)
 }
 
 /** Returns the href of the sidebar link to highlight. Small screens have no links to individual shared folders. */
 function activeHref(currentShared?: SharedFolder) {
-  if (currentShared) return smallScreen.matches ? '/drive/shared' : `/drive/${currentShared.id}`
+  const listed = withEnclosing(currentShared).find(folder => !folder.inherited)
+  if (listed) return smallScreen.matches ? '/drive/shared' : `/drive/${listed.id}`
   if (state.mode === 'folder' || state.mode === 'past') return '/drive'
   return location.pathname
 }

@@ -7,10 +7,11 @@ import type { Link, LinkChange, Terms } from './types'
 export function linkControls(hasFolder: () => boolean, link?: Link) {
   const offersFiles = () => !link?.file_request
   const notifyLabel = link ? t('drive.link_settings.notify') : t('drive.link.notify')
+  const replyLabel = link?.allow_upload ? t('drive.link.allow_upload') : t('drive.link.allow_reply')
   return {
     downloads: numeric(t('drive.link.download_limit'), downloadLimitInput(link?.files[0]?.limit), () => !hasFolder()),
     notify: toggle(notifyLabel, checkbox('notify', link?.notify), offersFiles),
-    allow_reply: toggle(t('drive.link.allow_reply'), checkbox('reply', !!link?.upload_limit), offersFiles),
+    allow_reply: toggle(replyLabel, checkbox('reply', !!link?.upload_limit), offersFiles),
     ...(!!link?.upload_limit && {
       upload_limit: numeric(t('drive.request.limit'), uploadLimitInput(link.upload_limit), () => true, bytesOf),
     }),

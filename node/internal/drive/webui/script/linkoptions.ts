@@ -75,6 +75,7 @@ export function linkOptionFields(entries: () => Entry[]) {
   )
   const versionField = field(t('drive.common.version'), version)
   const verification = checkbox('proof', policy.require_verification)
+  let choseVerification = false
   const password = passwordInput()
   const pageNote = pageNoteInput()
   const hasFolder = () => entries().some(e => e.folder)
@@ -109,6 +110,13 @@ export function linkOptionFields(entries: () => Entry[]) {
   return {
     node,
     reportValidity: () => [...node.querySelectorAll('input')].every(input => input.reportValidity()),
+    /** Turns email verification on, or returns that choice to the user. */
+    requireVerification(required: boolean) {
+      if (policy.require_verification || required === verification.disabled) return
+      if (required) choseVerification = verification.checked
+      verification.checked = required || choseVerification
+      verification.disabled = required
+    },
     /** Adapts the fields to the current entries, and returns a description of the resulting link. */
     refresh() {
       password.required = !node.hidden && entries().length > 0 && (policy.require_password || !!hadPassword.value)

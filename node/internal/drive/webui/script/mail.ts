@@ -26,8 +26,10 @@ export function parseRecipients(text: string) {
   return [...new Set(names.filter(Boolean))]
 }
 
+export const isAddress = (name: string) => /^[^@\s<>]+@[^@\s]+\.[^@\s<>]+$/.test(name)
+
 export function validateAddresses(names: string[]) {
-  const invalid = names.find(name => !/^[^@\s<>]+@[^@\s]+\.[^@\s<>]+$/.test(name))
+  const invalid = names.find(name => !isAddress(name))
   if (invalid) throw new Error(t('drive.compose.error.invalid_email', { email: invalid }))
   return names
 }
@@ -43,9 +45,6 @@ export function requireExplicitSend(form: HTMLFormElement) {
     if (event.ctrlKey || event.metaKey) form.requestSubmit()
   }
 }
-
-/** The addresses that a search has shown to belong to colleagues. */
-export const knownColleagues = new Set<string>()
 
 /** Returns a datalist that completes the last recipient in input with colleagues, groups and recent recipients. */
 export function suggestions(input: HTMLInputElement, groups: string[] = []) {
@@ -64,7 +63,6 @@ export function suggestions(input: HTMLInputElement, groups: string[] = []) {
     const found = await get<Colleagues>('colleagues', { q: input.value.slice(prefix.length) }).catch(() => undefined)
     const names = new Map((await recent).map(address => [address, address]))
     for (const { name, address } of found?.users ?? []) {
-      knownColleagues.add(address)
       names.set(address, name ? `${name.normalize('NFKC').replace(/[",;、<>]/g, '')} <${address}>` : address)
     }
     const options = [...(found?.enabled ? groups : []), ...names.values()]

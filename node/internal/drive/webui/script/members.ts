@@ -8,7 +8,7 @@ import { revokeLink } from './links'
 import { notifyDone, notifySticky } from './notices'
 import { section } from './section'
 import { initialState } from './initialstate'
-import { accessTo, emit, refreshShared, state } from './state'
+import { accessTo, emit, listedSharedFolders, refreshShared, sharedFolder } from './state'
 import type { Access, BatchResult, Entry, FolderLinks, Member, MembersChanged, RemainingAccess } from './types'
 import { describeEntries, formatList, formatRelativeDate, t } from './format'
 
@@ -35,7 +35,8 @@ const roleNames: Record<Access, string> = {
 
 export const describeAccess = (remaining: RemainingAccess[]) =>
   remaining
-    .map(({ address, may: access, group }) => {
+    .map(({ address, may: access, group, inherited }) => {
+      if (inherited) return t('drive.members.remaining.inherited', { member: address, role: roleNames[access] })
       if (!group) return t('drive.members.remaining.direct', { member: address, role: roleNames[access] })
       return address.includes('@')
         ? t('drive.members.remaining.group', { member: address, group, role: roleNames[access] })
@@ -48,7 +49,7 @@ export const membersOf = async (folder: string) =>
 
 /** Returns the addresses of the other members of the user's first eight shared folders. */
 export async function colleagues() {
-  const lists = await Promise.all(state.shared.folders.slice(0, 8).map(folder => membersOf(folder.id).catch(() => [])))
+  const lists = await Promise.all(listedSharedFolders().slice(0, 8).map(folder => membersOf(folder.id).catch(() => [])))
   return lists
     .flat()
     .map(m => m.address)
@@ -56,12 +57,14 @@ export async function colleagues() {
 }
 
 export async function leaveSharedFolder(folder: Entry) {
-  const isLastMember = (await membersOf(folder.id)).every(m => isOwnAddress(m.address))
+  const isNested = sharedFolder(folder.id)?.nested // it is kept without members
+  const isLastMember = !isNested && (await membersOf(folder.id)).every(m => isOwnAddress(m.address))
+  const othersKeepIt = isNested ? t('drive.members.leave.nested_warning') : t('drive.members.leave.warning')
   const keepCopyLabel = t('drive.members.leave.keep_copy')
   const title = t('drive.members.leave.title', { name: describeEntries([folder]) })
   const address = initialState.senders[0]?.address ?? ''
   const warning = await withSideEffects(
-    isLastMember ? t('drive.members.leave.last_member_warning') : t('drive.members.leave.warning'),
+    isLastMember ? t('drive.members.leave.last_member_warning') : othersKeepIt,
     [{ id: folder.id, member: { address, may: 'none' } }],
   )
   const choice = await (isLastMember
@@ -152,7 +155,7 @@ export const folderMemberSource = (folder: string): MemberSource => ({
   setAccess: (address, access) => setAccess(folder, address, access),
   async confirm(label, address, may, isLastMember) {
     const actions = [{ id: folder, member: { address, may } }]
-    if (may !== 'none' || !isLastMember) return confirmSideEffects(label, actions)
+    if (may !== 'none' || !isLastMember || sharedFolder(folder)?.nested) return confirmSideEffects(label, actions)
     const warning = await withSideEffects(t('drive.members.last_member_warning'), actions)
     return askChoice(t('drive.common.remove', { name: address }), warning, t('drive.members.delete_folder'))
   },

@@ -2,7 +2,7 @@
 import { ApiError, get, getEntry, hasStatus, listFolder, listPages, queryString } from './api'
 import { setUrl } from './history'
 import { dayMs, now } from './initialstate'
-import { emit, entriesChanged, refreshShared, select, state, type Mode } from './state'
+import { emit, entriesChanged, listedSharedFolders, refreshShared, select, state, type Mode } from './state'
 import { coalesce, requestSequence } from './timing'
 import type { Change, Entry, SearchResult } from './types'
 
@@ -113,7 +113,7 @@ async function* fetchPages(mode: Mode): AsyncGenerator<SearchResult & { entry?: 
     yield allTrash()
   } else if (mode === 'shared') {
     const [files] = await Promise.all([listFolder('shared'), refreshShared()])
-    yield { entries: [...state.shared.folders, ...files] }
+    yield { entries: [...listedSharedFolders(), ...files] }
   } else {
     yield* listPages(viewId(), { path: urlParam('path'), at: urlParam('at'), trash: urlParam('trash') })
   }

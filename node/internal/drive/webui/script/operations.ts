@@ -6,7 +6,7 @@ import { element } from './dom'
 import { validateName } from './files'
 import { folderUrl, load, navigate } from './navigation'
 import { notify, notifyDone, notifySticky } from './notices'
-import { emit, refreshShared, state } from './state'
+import { emit, refreshShared, sharedFolder, state } from './state'
 import type { BatchResult, CopyRequest, Entry, Rewound, SlimmedMail, Step } from './types'
 import { describeEntries, displayName, foldName, formatDateTime, formatList, t } from './format'
 
@@ -185,6 +185,13 @@ export async function copy(entries: Entry[], destination: Entry, at = state.at) 
   }, intoShared)
 }
 
+function crossDriveWarning(entries: Entry[]) {
+  const sources = new Set(entries.flatMap(e => sharedFolder(e.drive) ?? []))
+  const folders = formatList([...sources].map(({ name }) => t('drive.common.quoted', { name })))
+  const warning = t('drive.move.access_warning')
+  return sources.size ? `${warning} ${t('drive.move.copy_stays', { folders })}` : warning
+}
+
 /**
  * Moves entries to destination. An entry that enters or leaves a shared folder is copied and its original deleted. That
  * changes who has access, so the user must confirm it.
@@ -200,7 +207,7 @@ export async function move(all: Entry[], destination: Entry) {
   const actions = [...stepActions(steps), ...copies]
   const title = t('drive.move.confirm_title', { name: describeEntries(entries), folder: displayName(destination) })
   if (crossDrive.length) {
-    const warning = await withSideEffects(t('drive.move.access_warning'), actions)
+    const warning = await withSideEffects(crossDriveWarning(crossDrive), actions)
     if (!(await askChoice(title, warning, t('drive.move.confirm')))) return
   } else if (!(await confirmSideEffects(t('drive.move.confirm'), actions, title))) {
     return

@@ -88,14 +88,18 @@ export function publicLinkControls({ entry, options, chats, existing, onChange }
     exists,
     /** Hides the copied link, which may have been revoked. */
     forget: field.clear,
-    /** Shows the controls that apply. "Copy link" is not offered if it would ignore options that were just entered. */
-    refresh(visible: boolean) {
+    /**
+     * Shows the controls that apply. "Copy link" is not offered if it would ignore options that were just entered, or if
+     * the link is only for named recipients.
+     */
+    refresh(visible: boolean, onlyNamed: boolean) {
+      const offersPublic = visible && !onlyNamed
       const isAnother = exists() || hasStoppedLink
       options.node.hidden = !visible
       settings.hidden = !visible
-      copyButton.hidden = !visible || (isAnother && optionState === 'edited')
-      newButton.hidden = !visible || !isAnother || !(settings.open || optionState === 'edited')
-      chatButton.hidden = !visible || !chats.length
+      copyButton.hidden = !offersPublic || (isAnother && optionState === 'edited')
+      newButton.hidden = !offersPublic || !isAnother || !(settings.open || optionState === 'edited')
+      chatButton.hidden = !offersPublic || !chats.length
     },
   }
 }

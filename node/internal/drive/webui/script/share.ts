@@ -1,15 +1,15 @@
 // The share dialog. It shows who has access, adds members to a folder or file, and emails links.
 import { accessSection } from './access'
-import { confirmSideEffects } from './accesschange'
-import { get, request } from './api'
-import { formDialog, keepOpen, promptName } from './dialogs'
-import { dropdown, element, field, setChildren, smallScreen } from './dom'
+import { confirmSideEffects, withSideEffects } from './accesschange'
+import { get, request, sharedFolderIdOf } from './api'
+import { askChoice, dialog, formDialog, keepOpen, promptName } from './dialogs'
+import { changeDetector, dropdown, element, field, setChildren, smallScreen } from './dom'
 import { fileAccessLabels, fileMembersOf, setFileMembers } from './filemembers'
 import { validateName } from './files'
+import { checkbox, checkboxField } from './linkcontrols'
 import { linkOptionFields } from './linkoptions'
 import {
   addressInput,
-  knownColleagues,
   parseRecipients,
   requireExplicitSend,
   senderFields,
@@ -20,10 +20,12 @@ import {
 import { accessLabels, describeAccess, isOwnAddress, membersLinksSection, membersOf } from './members'
 import { folderUrl, navigate } from './navigation'
 import { notifyDone } from './notices'
+import { outsiderCheck } from './outsiders'
 import { publicLinkControls } from './publiclink'
-import { initialState } from './initialstate'
-import { accessToEntry, emit, on, refreshShared } from './state'
-import type { Access, ChatStatus, Entry, GroupNames, MembersChanged } from './types'
+import { restrictionControl } from './restriction'
+import { accessTo, accessToEntry, emit, on, refreshShared } from './state'
+import { coalesce } from './timing'
+import type { Access, AccessAction, ChatStatus, Entry, GroupNames, MembersChanged } from './types'
 import { isUploading } from './upload/queue'
 import { describeEntries, foldName, formatList, t } from './format'
 
@@ -38,32 +40,42 @@ export async function newSharedFolder() {
   await share(created)
 }
 
-const domainOf = (address: string) => address.split('@')[1]?.toLowerCase()
-
-/**
- * Guesses whether an address has an account, which the server may not reveal. The guess only sets a
- * default that the user can change.
- */
-const isLikelyColleague = (name: string) =>
-  knownColleagues.has(name) || initialState.senders.some(s => domainOf(s.address) === domainOf(name))
-
 async function currentMembers(entry: Entry) {
   if (!entry.folder) return fileMembersOf(entry)
   return entry.shared ? membersOf(entry.id) : []
 }
 
+/** Reports whether to add members to a folder. sharedInside has the paths of the folders that they will not get. */
+async function confirmMembers(folder: Entry, actions: AccessAction[], sharedInside: string[]) {
+  const label = t('drive.action.share')
+  if (folder.shared || !sharedInside.length) return confirmSideEffects(label, actions)
+  const folders = formatList(sharedInside.map(name => t('drive.common.quoted', { name })))
+  const warning = await withSideEffects(t('drive.share.inner_keeps_members', { folders }), actions)
+  return !!(await askChoice(t('drive.access.confirm_title'), warning, label))
+}
+
+/** Shows a member who cannot share a folder who its managers are. */
+async function explainManagersOnly(folder: Entry) {
+  const audience = accessSection(() => folder)
+  await audience.loaded
+  const note = element('p', { class: 'outcome' }, t('drive.share.managers_only'))
+  dialog(t('drive.share.title', { name: describeEntries([folder]) }), 'share', note, audience.node)
+}
+
 /**
  * Opens the share dialog. Each recipient is either emailed a link or made a member with an access level
- * (the API's `may`). Adding the first member turns a private folder into a shared one.
+ * (the API's `may`). Adding the first member turns any folder into a shared one. A link for a colleague or to a folder
+ * always requires email verification.
  */
 export async function share(entry: Entry) {
+  if (entry.folder && accessTo(sharedFolderIdOf(entry)) !== 'manage') return explainManagersOnly(entry)
   const audience = accessSection(() => entry, true)
   const [{ groups }, { chats }] = await Promise.all([
     get<GroupNames>('groups'),
     get<{ chats: ChatStatus[] | null }>('chats'),
     audience.loaded,
   ])
-  const canHaveMembers = entry.folder ? !entry.drive : accessToEntry(entry) === 'manage'
+  const canHaveMembers = entry.folder || accessToEntry(entry) === 'manage'
   const labels = entry.folder ? accessLabels : fileAccessLabels()
   const members = canHaveMembers ? await currentMembers(entry) : []
   // Each recipient either becomes a member with an access level, or is emailed a link ("link").
@@ -72,6 +84,9 @@ export async function share(entry: Entry) {
   const message = element('textarea', { name: 'message', rows: 2, placeholder: t('drive.link.optional') })
   const messageField = field(t('drive.compose.body'), message)
   const accessList = element('div')
+  const allowUpload = checkbox('upload')
+  const allowUploadField = checkboxField(t('drive.link.allow_upload'), allowUpload)
+  const outsiders = outsiderCheck()
   const summary = element('div', { class: 'outcome', role: 'status' })
   const sender = senderFields()
   const linkOptions = linkOptionFields(() => [entry])
@@ -84,12 +99,16 @@ export async function share(entry: Entry) {
   })
   const isGroup = (name: string) => canHaveMembers && groups.some(group => foldName(group) === foldName(name))
   const defaultAccess = (name: string) =>
-    canHaveMembers && (isGroup(name) || (isLikelyColleague(name) && (entry.folder || !isOwnAddress(name))))
+    canHaveMembers && (isGroup(name) || (!outsiders.isOutsider(name) && (entry.folder || !isOwnAddress(name))))
       ? 'read'
       : 'link'
-  const accessOf = (name: string) => accessByName.get(foldName(name)) ?? defaultAccess(name)
+  const accessOf = (name: string) =>
+    outsiders.isCertain(name) ? 'link' : (accessByName.get(foldName(name)) ?? defaultAccess(name))
   const recipients = () => parseRecipients(recipientsInput.value).filter(name => name.includes('@') || isGroup(name))
   const recipientsWith = (access: string) => recipients().filter(name => accessOf(name) === access)
+  const linkedColleagues = () => recipientsWith('link').filter(name => !outsiders.isOutsider(name))
+  const needsCode = () => (entry.folder ? recipientsWith('link') : linkedColleagues()).length > 0
+  const addsFiles = () => !allowUploadField.hidden && allowUpload.checked
 
   // Shows only the fields that apply to the current recipients, and describes what each of them will get.
   const updateSummary = () => {
@@ -103,7 +122,9 @@ export async function share(entry: Entry) {
           : t('drive.share.outcome.file_editor', { members: names }),
       manage: names => t('drive.share.outcome.manager', { members: names }),
     }
-    links.refresh(!hasMembers || linkRecipients.length > 0)
+    links.refresh(!hasMembers || linkRecipients.length > 0, needsCode())
+    linkOptions.requireVerification(needsCode())
+    allowUploadField.hidden = !entry.folder || !linkRecipients.length
     sender.node.hidden = !linkRecipients.length || !sender.needsInput
     messageField.hidden = !linkRecipients.length
     const linkNote = linkOptions.refresh()
@@ -113,8 +134,11 @@ export async function share(entry: Entry) {
       if (names.length) notes.push(sentence(formatList(names)))
     }
     if (hasMembers && !entry.shared) notes.push(entry.folder ? t('drive.share.convert_note') : t('drive.share.file_note'))
+    if (!canHaveMembers && linkedColleagues().length) notes.push(t('drive.share.file_managers_only'))
     if (canHaveMembers && !recipients().length && !links.settings.open) notes.push(t('drive.share.intro'))
     if (linkRecipients.length) notes.push(t('drive.share.outcome.link', { recipients: formatList(linkRecipients) }))
+    if (needsCode()) notes.push(t('drive.share.outcome.code'))
+    if (addsFiles()) notes.push(t('drive.share.outcome.upload'))
     if (!links.settings.hidden && (!links.exists() || links.settings.open || linkRecipients.length)) {
       if (links.exists()) notes.push(t('drive.share.existing_link_unchanged'))
       notes.push(t('drive.share.new_link_note', { description: linkNote }))
@@ -123,6 +147,9 @@ export async function share(entry: Entry) {
     setChildren(summary, ...notes.map(note => element('p', {}, note)))
   }
   const accessRow = (name: string) => {
+    if (outsiders.isCertain(name)) {
+      return element('div', { class: 'item' }, element('div', {}, name), element('small', {}, t('drive.share.outsider')))
+    }
     const control = dropdown(
       Object.entries(isGroup(name) ? labels : { link: t('drive.share.access.link'), ...labels }),
     )
@@ -133,10 +160,21 @@ export async function share(entry: Entry) {
     }
     return element('label', { class: 'item' }, element('div', {}, name), control)
   }
+  // Replacing the rows would close a dropdown, so it is done only if they differ.
+  const rowsChanged = changeDetector()
+  const updateRecipients = () => {
+    const rows = recipients().map(name => [name, outsiders.isCertain(name), outsiders.isOutsider(name)])
+    if (canHaveMembers && rowsChanged(rows)) setChildren(accessList, ...recipients().map(accessRow))
+    updateSummary()
+  }
+  const checkRecipients = () => outsiders.load(recipients()).then(updateRecipients)
 
   // Adds the members first, and then emails the link to the other recipients.
   const submit = async () => {
     validateAddresses(parseRecipients(recipientsInput.value).filter(name => !isGroup(name)))
+    const described = summary.textContent
+    await checkRecipients()
+    if (summary.textContent !== described) throw new Error(t('drive.share.outcome_changed'))
     const to = recipientsWith('link')
     const newMembers = recipients().filter(name => !to.includes(name))
     const credentials = to.length > 0 && sender.value()
@@ -147,7 +185,7 @@ export async function share(entry: Entry) {
     } else if (newMembers.length) {
       if (!entry.shared && isUploading()) throw new Error(t('drive.share.uploads_pending'))
       const actions = entry.shared ? requested.map(member => ({ id: entry.id, member })) : [{ id: entry.id, share: true }]
-      if (!(await confirmSideEffects(t('drive.action.share'), actions))) return keepOpen
+      if (!(await confirmMembers(entry, actions, audience.sharedInside()))) return keepOpen
       // Add all members in one request, so that the folder is unchanged if any of them is rejected.
       const body = { folder: entry.id, members: requested }
       const shared = await request<Entry & MembersChanged>('POST', 'shared', body)
@@ -156,10 +194,8 @@ export async function share(entry: Entry) {
       await refreshShared()
     }
     if (credentials) {
-      return sendMessage(
-        { ...credentials, to, text: message.value, files: [entry.id], terms: linkOptions.value() },
-        remaining,
-      )
+      const terms = { ...linkOptions.value(), allow_upload: addsFiles() || undefined }
+      return sendMessage({ ...credentials, to, text: message.value, files: [entry.id], terms }, remaining)
     }
     notifyDone(`${t('drive.share.done', { members: formatList(newMembers) })} ${remaining}`.trim())
     emit('links')
@@ -168,7 +204,9 @@ export async function share(entry: Entry) {
   recipientsInput.autofocus = !smallScreen.matches // a phone's keyboard would hide who has access
   recipientsInput.required = true
   recipientsInput.placeholder = canHaveMembers ? t('drive.share.recipients_or_groups') : t('drive.share.recipients')
-  if (canHaveMembers) recipientsInput.oninput = () => setChildren(accessList, ...recipients().map(accessRow))
+  recipientsInput.oninput = updateRecipients
+  // Submitting repeats a check that has failed.
+  recipientsInput.addEventListener('input', coalesce(150, () => checkRecipients().catch(() => {})))
   const { form, signal } = formDialog({
     title: t('drive.share.title', { name: describeEntries([entry]) }),
     style: 'share',
@@ -179,6 +217,7 @@ export async function share(entry: Entry) {
       field(t('drive.share.with'), recipientsInput),
       suggestions(recipientsInput, canHaveMembers ? groups : []),
       accessList,
+      allowUploadField,
       messageField,
       links.settings,
       sender.node,
@@ -190,6 +229,9 @@ export async function share(entry: Entry) {
   form.oninput = updateSummary
   requireExplicitSend(form)
   updateSummary()
-  form.before(audience.node)
+  const restriction = restrictionControl(entry, changed => {
+    entry = changed
+  })
+  form.before(audience.node, restriction)
   if (entry.shared) form.after(membersLinksSection(entry.id))
 }

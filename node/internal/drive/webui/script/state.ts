@@ -99,6 +99,12 @@ export function select(entries: { id: string }[], reveal = false) {
 
 export const sharedFolder = (id?: string) => state.shared.folders.find(f => f.id === id)
 
+/** Returns the shared folders without those whose access the user inherits, and which they find in the folder above. */
+export const listedSharedFolders = () => state.shared.folders.filter(f => !f.inherited)
+
+/** Reports whether the entry is the user's own entry for a shared folder, which they can leave but not delete. */
+export const isMembership = (entry: Entry) => !!entry.shared && !entry.drive
+
 /** Returns the user's access to the shared folder with this id or, without an id, to their own drive. */
 export const accessTo = (drive?: string): Access => (drive ? (sharedFolder(drive)?.may ?? 'read') : 'manage')
 
@@ -115,7 +121,10 @@ export const isLive = () => state.mode !== 'past' && state.mode !== 'trash' && !
 /** Returns the user's access to the place where an entry is stored. */
 export const accessToEntry = (entry: Entry): Access => (entry.may ? 'read' : accessTo(entry.drive))
 
-export const canEdit = (entry: Entry) => isLive() && entry.id !== 'attachments' && accessToEntry(entry) !== 'read'
+export function canEdit(entry: Entry) {
+  const isReadOnlySubfolder = entry.shared && !isMembership(entry) && accessTo(entry.id) === 'read'
+  return isLive() && entry.id !== 'attachments' && accessToEntry(entry) !== 'read' && !isReadOnlySubfolder
+}
 
 /** Reports whether the user can add versions to a file, which the editors of a single file can too. */
 export const canReplace = (file: Entry) =>

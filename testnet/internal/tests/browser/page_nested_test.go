@@ -1,0 +1,125 @@
+//go:build external
+
+package browser
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
+)
+
+func TestPageSharesAndRestrictsASubfolder(t *testing.T) {
+	atBothWidths(t, func(u sharingUser) {
+		bob, cat := u.addUser("bob@example.org"), u.addUser("cat@example.org")
+		members := []api.FolderMember{{Address: "bob@example.org", May: "write"}}
+		team := u.post(u.drive, "shared", api.ShareFolderRequest{Name: "HR", Members: members})
+		u.put(u.drive, "HR/Salaries/pay.txt", "pay")
+		u.put(u.drive, "HR/Reviews/bob.txt", "review")
+		u.visit(team.ID)
+
+		u.command("Salaries", "Share")
+		u.Type("dialog[open] input[name=people]", "cat@example.org")
+		u.check("nested-add", "and can view it")
+		u.click("Share")
+		u.waitForContent(cat, "Salaries/pay.txt", "pay")
+		u.WaitForText("Shared with cat@example.org.")
+		u.waitUntil(`document.querySelectorAll('#shared-folders a').length === 1`)
+
+		u.command("Salaries", "Share")
+		u.check("nested-members", "Inherited from the folder above")
+		u.waitUntil(`document.querySelectorAll('.share .access select').length === 1`)
+		u.click("Restrict")
+		u.check("nested-restrict", "Will lose access")
+		const affected = `[...document.querySelectorAll('dialog[open]')].at(-1).querySelector('.section')?.textContent`
+		u.waitUntil(affected + `.includes('bob@') && !` + affected + `.includes('cat@')`)
+		u.click("Restrict")
+		u.check("nested-restricted", "Only this folder's own members have access.")
+		if _, err := bob.Find(u.ctx, "HR/Salaries"); err == nil {
+			u.T.Error("the team still sees the restricted folder")
+		}
+		u.click("End restriction")
+		u.WaitForText("Will get access")
+		u.click("End restriction")
+		u.waitForContent(bob, "HR/Salaries/pay.txt", "pay")
+		u.WaitForText("Members of the folder above have access.")
+		u.click("Close")
+
+		// A plain subfolder can be restricted directly, and a nested one is deleted like any other.
+		u.command("Reviews", "Share")
+		u.click("Restrict")
+		u.waitUntil(affected + `?.includes('bob@')`)
+		u.click("Restrict")
+		u.WaitForText("Only this folder's own members have access.")
+		u.click("Close")
+		u.command("Salaries", "Delete")
+		u.waitForRows("Reviews")
+		u.visit("trash")
+		u.waitForRows("Salaries")
+
+		u.visit(team.ID)
+		u.click("Reviews")
+		u.command("bob.txt", "Move to…")
+		u.click("Parent folder")
+		u.waitUntil(`$('.choices h3').textContent.includes('HR')`)
+		u.click("Move here")
+		u.check("nested-move", "A copy also stays in the trash of “Reviews”")
+		u.click("Cancel")
+
+		// An editor is told whom to ask, and someone outside the folder above leaves their entry.
+		sales := u.shareFolder(bob, "Sales")
+		u.applyStep(bob, api.DriveStep{Make: "Sales/Offers"})
+		u.visit(sales.ID)
+		u.command("Offers", "Share")
+		u.check("nested-editor", "Only a manager can share this folder.")
+		u.post(cat, "shared", api.ShareFolderRequest{Name: "Legal"})
+		cases := u.applyStep(cat, api.DriveStep{Make: "Legal/Cases"})
+		u.post(cat, "shared", api.ShareFolderRequest{Folder: cases.ID, Members: []api.FolderMember{{Address: pageAddress, May: "write"}}})
+		u.visit("shared")
+		u.waitForRows("Cases", "HR", "Reviews", "Sales")
+		u.command("Cases", "Leave")
+		u.WaitForText("The folder and its files are kept.")
+		u.click("Leave")
+		u.waitForRows("HR", "Reviews", "Sales")
+	})
+}
+
+func TestPageSendsLinksThatNeedACode(t *testing.T) {
+	atBothWidths(t, func(u sharingUser) {
+		u.addUser("bob@example.org")
+		u.put(u.drive, "Tender/terms.txt", "terms")
+		inner := u.applyStep(u.drive, api.DriveStep{Make: "Tender/Prices"})
+		u.post(u.drive, "shared", api.ShareFolderRequest{Folder: inner.ID})
+		u.put(u.drive, "plan.txt", "plan")
+		u.visit("top")
+
+		u.command("Tender", "Share")
+		u.Type("dialog[open] input[name=people]", "bob@example.org, client@example.net")
+		u.WaitForText("Outside your organisation")
+		u.click("Let recipients add files")
+		u.check("outsider", "They can add files")
+		u.waitUntil(`!$('.share .outcome[role=status]').textContent.includes('Anyone')`)
+		u.click("Share")
+		u.WaitForText("keep only their own members: “Tender/Prices”")
+		u.click("Share")
+		u.WaitForText("Sent to client@example.net.")
+
+		u.command("plan.txt", "Share")
+		u.Type("dialog[open] input[name=people]", "bob@example.org")
+		u.Click("dialog [value=link]")
+		u.WaitForText("Only the recipients can open the link.")
+		u.click("Share")
+		u.WaitForText("Sent to bob@example.org.")
+
+		sent := must.Value[api.LinksResponse](u.T)(u.cluster.Node(0).Admin().Links(u.ctx, api.LinksRequest{Account: pageAddress}))
+		for _, link := range sent.Links {
+			if !link.Proof || link.AllowUpload != strings.HasPrefix(link.To[0], "client") {
+				u.T.Errorf("the dialog has created %+v", link)
+			}
+		}
+		if len(sent.Links) != 2 {
+			u.T.Errorf("got %d links, want 2", len(sent.Links))
+		}
+	})
+}
