@@ -153,11 +153,15 @@ func TestOwnerIsToldOnceThatAnUploadLimitIsReached(t *testing.T) {
 	if mail := s.waitForMail(subject); !strings.Contains(mail, "bob@example.net") || !strings.Contains(mail, "To: <ann@") {
 		t.Errorf("the notice:\n%s", mail)
 	}
+	clustertest.AdvanceClocks(s.Cluster, time.Hour)
+	s.waitForMail(`Subject: New files for "Tender"`)
 	for range 3 {
 		bob.add("b.txt", "b").want(http.StatusRequestEntityTooLarge)
 	}
+	// A second notice would be sent before that of a later upload.
+	s.visitor().upload(s.ann.link(s.ann.mkdir("Later"), api.Terms{FileRequest: true}).Link, "", "a.txt", "a").want(http.StatusOK)
 	clustertest.AdvanceClocks(s.Cluster, time.Hour)
-	s.waitForMail(`Subject: New files for "Tender"`)
+	s.waitForMail(`Subject: New files for "Later"`)
 	if n := len(s.mailWith(subject)); n != 1 {
 		t.Errorf("got %d notices, want 1", n)
 	}
