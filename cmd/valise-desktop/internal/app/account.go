@@ -75,7 +75,7 @@ func (a *App) FinishLogin(ctx context.Context, query url.Values) error {
 	if err != nil {
 		return explain(err, i18n.Key("desktop.error.login"))
 	}
-	a.updateCache(func(c *cache) { c.Language = user.Locale })
+	a.rememberUser(user)
 	a.loadLogin()
 	a.restartFolders()
 	return nil
@@ -110,6 +110,13 @@ func (a *App) fetchLanguage() {
 		return
 	}
 	if user, err := site.WhoAmI(a.ctx, client.Token); err == nil {
-		a.updateCache(func(c *cache) { c.Language = user.Locale })
+		a.rememberUser(user)
 	}
+}
+
+func (a *App) rememberUser(user credentials.User) {
+	a.updateCache(func(c *cache) {
+		c.Language = user.Locale
+		c.User = user.String()
+	})
 }

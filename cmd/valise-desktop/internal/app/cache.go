@@ -10,6 +10,7 @@ import (
 // cache is what the app remembers besides the login and the synced folders. Losing it is harmless.
 type cache struct {
 	Language        string `json:"language,omitempty"` // as chosen under "My account", for a start without a network
+	User            string `json:"user,omitempty"`     // names an account that has no email address
 	WasSetupOffered bool   `json:"setup_offered,omitempty"`
 }
 

@@ -159,7 +159,8 @@ func (f *folder) Summarised(now foldersync.Summary) {
 	for _, stuck := range now.Stuck {
 		if needsUser(stuck) && !slices.ContainsFunc(told, func(old foldersync.Stuck) bool { return old.Cause == stuck.Cause }) {
 			told = append(told, stuck)
-			a.Notify(s.Lang.T("desktop.stuck.notification", "name", stuck.Path, "cause", ExplainCause(stuck.Cause, s.Lang)))
+			name := i18n.Printable(stuck.Path) // a name that is refused may reorder the text
+			a.Notify(s.Lang.T("desktop.stuck.notification", "name", name, "cause", ExplainCause(stuck.Cause, s.Lang)))
 		}
 	}
 }

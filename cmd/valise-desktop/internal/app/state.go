@@ -14,7 +14,7 @@ import (
 type State struct {
 	Version     int
 	Lang        i18n.Lang
-	Site, Email string // of the last login
+	Site, Email string // of the last login; without an address, Email is the user's name
 	IsLoggedIn  bool
 	Folders     []Folder
 	Recent      []Change // newest first
@@ -50,7 +50,7 @@ func (a *App) State() State {
 	defer a.mu.Unlock()
 	s := State{
 		Version: a.version, Lang: i18n.ChooseForApp(cmp.Or(a.cache.Language, a.SystemLanguages), i18n.English),
-		Site: a.login.Site, Email: a.login.Email, IsLoggedIn: a.client != nil,
+		Site: a.login.Site, Email: cmp.Or(a.login.Email, a.cache.User), IsLoggedIn: a.client != nil,
 		Recent: a.recent, Notices: a.notices, Uploads: a.uploads,
 	}
 	for _, f := range a.folders {

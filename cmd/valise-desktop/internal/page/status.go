@@ -123,7 +123,7 @@ func (p *Pages) viewOfFolder(f app.Folder, lang i18n.Lang) folderView {
 	}
 	for _, stuck := range f.Stuck {
 		cause := problem{Lang: lang, Text: app.ExplainCause(stuck.Cause, lang), Detail: stuck.Detail}
-		v.Stuck = append(v.Stuck, stuckView{cause, stuck.Path, path.Dir(stuck.Path)})
+		v.Stuck = append(v.Stuck, stuckView{cause, i18n.Printable(stuck.Path), path.Dir(stuck.Path)})
 	}
 	return v
 }

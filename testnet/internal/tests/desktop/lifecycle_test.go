@@ -76,7 +76,7 @@ var linux = system{
 	uninstall: `dpkg --purge valise-desktop`,
 	copyLink:  `gio launch /usr/share/Thunar/sendto/valise-copy-link.desktop "$1" >>app.log 2>&1`,
 	send:      `/usr/share/valise-desktop/send "$1"`,
-	leftovers: `find /usr/bin /usr/share/applications /usr/share/Thunar /etc/xdg/autostart -name 'valise*desktop'`,
+	leftovers: `find /usr/bin /usr/share /etc/xdg -maxdepth 3 -name 'valise*desktop'`,
 }
 
 // buildPackages builds two versions into dir.

@@ -16,7 +16,7 @@ import (
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-// The user has no account yet, and has never opened the web app.
+// The user has no account yet, and gets one without a mailbox.
 func TestDesktopAppLogsInThroughAProvider(t *testing.T) {
 	t.Parallel()
 	home := t.TempDir()
@@ -26,7 +26,8 @@ func TestDesktopAppLogsInThroughAProvider(t *testing.T) {
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}, Plain: true})
 	d := startDex(t, ctx, cluster, "ann@example.org")
 
-	env := []string{"HOME=" + home, "XDG_RUNTIME_DIR=" + home, "PATH=", "DBUS_SESSION_BUS_ADDRESS=unix:path=/nonexistent"}
+	must.OK(t, os.Symlink("/bin/true", home+"/xdg-open"))
+	env := []string{"HOME=" + home, "XDG_RUNTIME_DIR=" + home, "PATH=" + home, "DBUS_SESSION_BUS_ADDRESS=unix:path=/nonexistent"}
 	startServer(t, nil, append(env, "XDG_CONFIG_HOME=", "XDG_CACHE_HOME="), filepath.Join(home, "valise-desktop"), "--background")
 	var page []byte
 	must.OK(t, cluster.Wait(ctx, "the app to start", func() (bool, error) {
@@ -35,12 +36,14 @@ func TestDesktopAppLogsInThroughAProvider(t *testing.T) {
 	}))
 
 	b := apptest.StartChromeDriver(t).Window(t, "en", map[string]any{})
-	b.Open(strings.TrimSpace(string(page)) + "login")
+	b.Open(strings.TrimSpace(string(page)))
 	b.Type("#address", origin(cluster, 0)+"\n")
 	b.Click(`a[href^="/login/with/staff"]`)
 	d.enterCredentials(b, "ann@example.org")
+	b.WaitForText("Your account has been created")
+	b.Click(`a[href^="/authorize"]`)
 	b.Click(`button[value="yes"]`)
-	b.WaitForText("Logged in as ann@example.org")
+	b.WaitForText("Logged in as ann at")
 	b.Click("button.primary")
 	b.WaitForText("Your files are in sync")
 }
