@@ -193,6 +193,13 @@ func followLifeCycle(u *user, s *screen, os system, shell *exec.Cmd) {
 	run(`rm "$1"`, u.folder+"/~$book.xlsx")
 	u.waitInDrive("20260305", "waits while the workbook is open")
 
+	if os == linux { // Wine opens folders in its own Explorer
+		s.choose("in-sync", menuRecent)
+		if got := u.nextOpened(); got != u.folder {
+			t.Errorf("a recent change has opened %q", got)
+		}
+	}
+
 	t.Log("settle a conflict")
 	s.choose("in-sync", menuPause)
 	s.waitForIcon("paused")

@@ -52,8 +52,11 @@ func BenchmarkIdleDesktopApp(b *testing.B) {
 		}
 		time.Sleep(30 * time.Second)
 
-		_, rest, _ := strings.Cut(string(must.Value[[]byte](b)(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))), "VmRSS:")
-		b.ReportMetric(float64(must.Value[int](b)(strconv.Atoi(strings.Fields(rest)[0])))/1024, phase+"-MiB")
+		status := string(must.Value[[]byte](b)(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))))
+		for field, unit := range map[string]string{"VmRSS:": "-MiB", "VmHWM:": "-peak-MiB"} {
+			_, rest, _ := strings.Cut(status, field)
+			b.ReportMetric(float64(must.Value[int](b)(strconv.Atoi(strings.Fields(rest)[0])))/1024, phase+unit)
+		}
 		must.OK(b, syscall.Kill(pid, syscall.SIGTERM))
 		must.OK(b, cmd.Wait())
 	}
