@@ -76,7 +76,7 @@ var linux = system{
 	uninstall: `dpkg --purge valise-desktop`,
 	copyLink:  `gio launch /usr/share/Thunar/sendto/valise-copy-link.desktop "$1" >>app.log 2>&1`,
 	send:      `/usr/share/valise-desktop/send "$1"`,
-	leftovers: `find /usr/bin /usr/share/applications /usr/share/Thunar /etc/xdg/autostart -name 'valise*desktop'`,
+	leftovers: `find /usr/bin /usr/share /etc/xdg -maxdepth 3 -name 'valise*desktop'`,
 }
 
 // buildPackages builds two versions into dir.
@@ -192,6 +192,13 @@ func followLifeCycle(u *user, s *screen, os system, shell *exec.Cmd) {
 	s.waitForIcon("transferring")
 	run(`rm "$1"`, u.folder+"/~$book.xlsx")
 	u.waitInDrive("20260305", "waits while the workbook is open")
+
+	if os == linux { // Wine opens folders in its own Explorer
+		s.choose("in-sync", menuRecent)
+		if got := u.nextOpened(); got != u.folder {
+			t.Errorf("a recent change has opened %q", got)
+		}
+	}
 
 	t.Log("settle a conflict")
 	s.choose("in-sync", menuPause)
