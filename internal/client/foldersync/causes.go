@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
 // A Cause classifies why a folder or one of its files is not being synced, so that an app can offer the remedy. The
@@ -34,6 +35,7 @@ const (
 	OverQuota
 	ReadOnly
 	NameClash
+	NameTaken // by something in the drive that the user may be unable to see
 	InvalidName
 	Unreadable
 	Unsupported // a symbolic link, a special file or a mount point
@@ -73,6 +75,8 @@ func CauseOf(err error) Cause {
 		return OverQuota
 	case driveapi.Status(err) == http.StatusForbidden:
 		return ReadOnly
+	case driveapi.Status(err) == http.StatusConflict && strings.Contains(err.Error(), apitypes.ErrNameTaken.Error()):
+		return NameTaken
 	}
 	return Failed
 }

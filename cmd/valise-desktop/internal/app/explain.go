@@ -25,6 +25,7 @@ var causeKeys = map[foldersync.Cause]i18n.Key{
 	foldersync.OverQuota:       "desktop.cause.over_quota",
 	foldersync.ReadOnly:        "desktop.cause.read_only",
 	foldersync.NameClash:       "desktop.cause.name_clash",
+	foldersync.NameTaken:       "desktop.cause.name_taken",
 	foldersync.InvalidName:     "desktop.cause.invalid_name",
 	foldersync.Unreadable:      "desktop.cause.unreadable",
 	foldersync.Unsupported:     "desktop.cause.unsupported",

@@ -20,7 +20,7 @@ func (c *call) warnOfOutsiders(ctx context.Context, client *driveapi.Client, mem
 		}
 		if found.Outsider != nil && *found.Outsider {
 			c.warn([]string{fmt.Sprintf(`%s is outside your organisation, and gets no access without an account; `+
-				`for a link, run "valise share --to %[1]s --verify-email drive:FOLDER"`, m.Address)})
+				`for a link, run "valise link --to %[1]s --verify-email drive:FOLDER"`, m.Address)})
 		}
 	}
 }

@@ -79,7 +79,7 @@ func Restrict(tx authz.ReadWriter, folder authz.AccountID, restricted bool, entr
 // cancelInheritedUploads reports the members of the folders above a newly restricted one to AccessChanged.
 func (s *Members) cancelInheritedUploads(ctx context.Context, folder authz.AccountID) {
 	var accounts []authz.AccountID
-	_ = s.Cluster.Ledger.View(func(tx *replication.Tx) error { // the leader also cancels such uploads
+	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for _, source := range drivetree.Enclosing(tx, folder)[1:] {
 			for member := range drivetree.Members(tx, source) {
 				accounts = append(accounts, member.Account)
@@ -87,6 +87,9 @@ func (s *Members) cancelInheritedUploads(ctx context.Context, folder authz.Accou
 		}
 		return nil
 	})
+	if err != nil { // the leader also cancels such uploads
+		s.Cluster.Log.InfoContext(ctx, "listing the members of a shared folder failed", "err", err)
+	}
 	slices.Sort(accounts)
 	for _, account := range slices.Compact(accounts) {
 		s.AccessChanged(ctx, account)

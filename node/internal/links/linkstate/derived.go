@@ -37,7 +37,7 @@ func IsTemporary(name string) bool {
 // ReceiverOfOriginal returns the folder that received the file from which e was probably made, or "". It may scan more
 // keys than a write transaction can. previousName is empty for a new file.
 func ReceiverOfOriginal(tx authz.Reader, e drivetree.Entry, previousName string) (authz.FileID, error) {
-	receivers, err := receiversOf(tx, e)
+	receivers, err := drivetree.Receivers(tx, e)
 	if err != nil || len(receivers) == 0 {
 		return "", err
 	}

@@ -2,7 +2,6 @@ package linkstate
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -54,36 +53,4 @@ func (a Access) ownUpload(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, 
 		return inSnapshot(tx, e, a.snapshot)
 	}
 	return own, err
-}
-
-// receiversOf is like drivetree.Receivers, and includes the shared folders whose links let recipients add files. The root of
-// such a folder has no record in which an upload could be noted.
-func receiversOf(tx authz.Reader, file drivetree.Entry) (receivers []authz.FileID, err error) {
-	marked, err := drivetree.Receivers(tx, file)
-	if err != nil {
-		return nil, err
-	}
-	var roots []authz.FileID
-	for _, drive := range drivetree.Enclosing(tx, file.Drive) {
-		for g, err := range authz.GrantsOfFile(tx, drivetree.SharedTop(drive)) {
-			if err != nil {
-				return nil, err
-			}
-			if g.UploadsToFolder {
-				roots = append(roots, drivetree.SharedTop(drive))
-				break
-			}
-		}
-	}
-	if len(roots) == 0 {
-		return marked, nil
-	}
-
-	parent := drivetree.Resource{Drive: file.Drive, ID: file.Parent}
-	for _, folder := range slices.Insert(parent.Ancestors(tx), 0, parent) {
-		if slices.Contains(marked, folder.ID) || slices.Contains(roots, folder.ID) {
-			receivers = append(receivers, folder.ID)
-		}
-	}
-	return receivers, nil
 }

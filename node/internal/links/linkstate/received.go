@@ -25,7 +25,7 @@ func (a Access) OmitsReceived(tx authz.Reader, e drivetree.Entry) (authz.FileID,
 	receiver, err := ReceivedIn(tx, e)
 	if err == nil && receiver == "" && !e.Folder && IsTemporary(e.Name) { // it may be an edited upload
 		var receivers []authz.FileID
-		receivers, err = receiversOf(tx, e)
+		receivers, err = drivetree.Receivers(tx, e)
 		receiver = cmp.Or(receivers...)
 	}
 	if err != nil || receiver == "" {

@@ -78,7 +78,7 @@ func Receivers(tx authz.Reader, file Entry) (folders []authz.FileID, err error) 
 		if err != nil {
 			return nil, err
 		}
-		if g.UploadOnly {
+		if g.UploadOnly || g.UploadsToFolder {
 			folders = append(folders, id)
 			break
 		}
