@@ -29,6 +29,8 @@ export type AccessAction = {
   member?: FolderMember
   /** create a file request for the folder */
   request?: boolean
+  /** restrict a subfolder of a shared folder to its own members, or with false, end that */
+  restricted?: boolean
   /** restore the folder to this time */
   rewind?: string
   /** convert the folder to a shared folder */
@@ -57,6 +59,8 @@ export type AccessChange = {
 
 /** An AccessLink is a working link. It never includes the URL. */
 export type AccessLink = {
+  /** its recipient can add files to the linked folder */
+  allow_upload?: boolean
   /** no outsider can open it: it requires verification, and accepts only the addresses of colleagues */
   colleagues_only?: boolean
   created: string
@@ -104,6 +108,8 @@ export type AccessMember = {
   /** Former marks, in a response, a member whose address has since been reassigned. The address's current owner gets no access from this entry. */
   former?: boolean
   group?: boolean
+  /** a member of a folder above the nested folder */
+  inherited?: boolean
   /** May is the access right: read, write, or manage, which includes changing the members. In a request, "none" removes the member. */
   may: string
   /** in a response: the user's display name */
@@ -295,6 +301,8 @@ export type Colleague = {
 export type Colleagues = {
   /** false if an administrator has turned suggestions off */
   enabled: boolean
+  /** If the query is an address: whether it has no account and is outside the organisation's domains. Without Enabled, only its domain counts. */
+  outsider?: boolean
   /** up to 20 */
   users: Colleague[]
 }
@@ -681,6 +689,8 @@ export type LinkChange = {
 
 /** LinkDetails describes one link for its owner. */
 export type LinkDetails = {
+  /** it was created with this option, so uploads go to its folder */
+  allow_upload?: boolean
   /** Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links. */
   codes_failing?: boolean
   created: string
@@ -776,6 +786,8 @@ export type LinkPolicy = {
 
 /** LinkStatus describes a link's grant and its usage. */
 export type LinkStatus = {
+  /** it was created with this option, so uploads go to its folder */
+  allow_upload?: boolean
   /** Verification codes cannot be sent, so only recipients who can log in can open it. Only in the list of links. */
   codes_failing?: boolean
   created: string
@@ -1374,6 +1386,8 @@ export type SlimmedMessage = {
 export type Terms = {
   /** holders of the link may send files back */
   allow_reply?: boolean
+  /** for one folder: recipients may add files to it, and see those that they added. It implies Each and Proof. */
+  allow_upload?: boolean
   /** download limit per file; 0: unlimited */
   downloads?: number
   /** create a separate link for each recipient */
@@ -1477,6 +1491,8 @@ export type nothing = Record<string, never>
 export type sharing = {
   /** holders of the link may send files back */
   allow_reply?: boolean
+  /** for one folder: recipients may add files to it, and see those that they added. It implies Each and Proof. */
+  allow_upload?: boolean
   /** download limit per file; 0: unlimited */
   downloads?: number
   /** create a separate link for each recipient */
