@@ -75,6 +75,19 @@ func refund(tx Tx, account authz.AccountID, root cid.Cid) {
 	AddSpace(tx, account, -decodeCounter(v))
 }
 
+// RefundNested refunds the files of a nested folder whose deletion is unfinished. Once the folder is deleted, nothing records
+// where they were charged. It does nothing for any other drive.
+func RefundNested(tx Tx, drive authz.AccountID) {
+	if _, isNested := drivetree.Nested(tx, drive); !isNested {
+		return
+	}
+	prefix := chargedKey(drive, cid.Undef)
+	for key, size := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
+		AddSpace(tx, drive, -decodeCounter(size))
+		tx.Delete(slices.Clone(key))
+	}
+}
+
 // A Miscount is a blob that an account has but is not charged for, or the reverse. Releases without usage accounting
 // leave such blobs behind.
 type Miscount struct {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -142,14 +143,38 @@ func decodeShared(drive authz.AccountID, data []byte) (SharedFolder, error) {
 	}, nil
 }
 
-// DropShared deletes a shared folder that has no members and no contents.
+// DropGroupMembers removes up to limit members who have only a group's right from a shared folder that is being deleted. It
+// reports whether more may remain.
+func DropGroupMembers(tx authz.ReadWriter, drive authz.AccountID, limit int) (more bool, err error) {
+	var members []Member
+	for member, err := range Members(tx, drive) {
+		if err != nil {
+			return false, err
+		}
+		if member.Own == 0 {
+			members = append(members, member)
+		}
+		if len(members) == limit {
+			break
+		}
+	}
+	for _, member := range members {
+		tx.Delete(memberKey(drive, member.Account))
+		tx.Delete(sharedWithKey(member.Account, drive))
+		err = errors.Join(err, Remove(tx, member.Entry, Actor{}))
+	}
+	return len(members) == limit, err
+}
+
+// DropShared deletes a shared folder that has no contents. If its groups are large, call DropGroupMembers first.
 func DropShared(tx authz.ReadWriter, drive authz.AccountID) error {
 	grantees, err := Grantees(tx, drive)
 	for _, grantee := range grantees {
 		removeErr := LowerRight(tx, drive, grantee, 0, Actor{}) // a right of 0 removes the grantee
 		err = errors.Join(err, removeErr)
 	}
-	err = errors.Join(err, dropNesting(tx, drive))
+	_, membersErr := DropGroupMembers(tx, drive, math.MaxInt)
+	err = errors.Join(err, membersErr, dropNesting(tx, drive))
 	tx.Delete(sharedKey(drive))
 	return err
 }

@@ -209,11 +209,18 @@ func DeleteDriveIf(
 		if err := deleteFolders(ctx, checked, owner, at); err != nil {
 			return err
 		}
+		err = paging.UpdateUntilDone(ctx, checked.Update, func(tx *replication.Tx) (more bool, err error) {
+			return drivetree.DropGroupMembers(tx, owner, DeleteBatchSize)
+		})
+		if err != nil {
+			return err
+		}
 
 		err = checked.Update(ctx, func(tx *replication.Tx) error {
 			for range drive.Files(tx, owner) { // a file was added meanwhile
 				return errFilesLeft
 			}
+			drive.RefundNested(tx, owner)
 			tx.Delete(drive.SpaceKey(owner))
 			noteSharedFoldersDeleted(tx, owner, at, drivetree.SharedTop(owner))
 			return onEmpty(tx)
