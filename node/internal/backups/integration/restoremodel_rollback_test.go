@@ -92,7 +92,9 @@ func (m *model) checkKept(end *modelState) {
 	m.checkReadable(scenario, m.Node, got)
 	regained := map[readAccess]bool{}
 	for id, f := range m.atBackup.files {
-		if !f.expiring && (!got.has(id) || !end.has(id) && got.files[id].expiring) {
+		_, isNested := got.nested[got.files[id].drive]
+		isInTrashedFolder := isNested && !got.files[id].isInOwnTrash() // it is kept with its folder
+		if !f.expiring && (!got.has(id) || !end.has(id) && got.files[id].expiring && !isInTrashedFolder) {
 			m.T.Errorf("%s: %s is not kept", scenario, f.path)
 		}
 	}

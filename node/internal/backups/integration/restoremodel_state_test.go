@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ipfs/go-cid"
 
@@ -63,6 +64,9 @@ type modelFile struct {
 }
 
 func (f modelFile) newest() cid.Cid { return f.roots[len(f.roots)-1] }
+
+// isInOwnTrash is false for a file that is in the trash only because its nested folder is.
+func (f modelFile) isInOwnTrash() bool { return strings.Contains(f.path, ":"+string(drivetree.Trash)) }
 
 type fileVersion struct {
 	file authz.FileID
@@ -165,11 +169,20 @@ func (m *model) readDrives(tx *replication.Tx, s *modelState) (abandoned map[aut
 		return cmp.Compare(m.ordinal(string(a)), m.ordinal(string(b)))
 	})
 
+	memberships := map[authz.AccountID]int{}
 	for id := range s.drives {
 		s.held[id] = drive.Held(tx, id)
 		for _, u := range m.users {
 			s.mayRead[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) > 0
+			if _, err := drivetree.MemberOf(tx, id, u.id); err == nil {
+				memberships[u.id]++
+			}
 			s.mayManage[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) == drivetree.Manage
+		}
+	}
+	for _, u := range m.users {
+		if len(drivetree.SharedWith(tx, u.id)) != memberships[u.id] {
+			return nil, fmt.Errorf("%s is a member of a deleted folder", u.name)
 		}
 	}
 	return abandoned, nil

@@ -303,7 +303,9 @@ func (m *model) checkRestores() {
 	if !bytes.Contains(fromFile, []byte(`"offboarded"`)) && !bytes.Contains(fromFile, []byte(`"merged"`)) {
 		m.checkVersion1Journal(fromFile, end)
 	}
-	if len(end.nested) > 0 && len(m.atBackup.nested) == 0 {
+	// Older releases cannot read a backup with nested folders, and take such a folder out of the trash.
+	hasTrashedFolder := slices.ContainsFunc(end.entries, func(e modelEntry) bool { return e.trashed && e.Shared != "" })
+	if len(end.nested) > 0 && len(m.atBackup.nested) == 0 && !hasTrashedFolder {
 		m.checkJournalWithoutNesting(exported, end)
 	}
 	m.checkOlderGeneration(end)

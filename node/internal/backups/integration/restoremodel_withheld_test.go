@@ -38,7 +38,8 @@ func (m *model) mayBeWithheld(user, folder authz.AccountID, got, end *modelState
 		restored, final := got.files[e.ID], end.files[e.ID]
 		inBackup := m.atBackup.files[e.ID].roots
 		return !slices.Equal(restored.roots, final.roots) || inBackup != nil && !slices.Equal(inBackup, final.roots) ||
-			final.expiring && !restored.expiring || inBackup != nil && versionIn(end, e.ID) != versionIn(m.atBackup, e.ID)
+			final.expiring && !restored.expiring || final.isInOwnTrash() && !restored.isInOwnTrash() ||
+			inBackup != nil && versionIn(end, e.ID) != versionIn(m.atBackup, e.ID)
 	})
 	return user != folder && nodetest.ReadLedger(m.T, m.Node, func(tx *replication.Tx) (bool, error) {
 		isIn := func(e modelEntry, shared authz.AccountID) bool {
