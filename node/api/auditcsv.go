@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/valise-mail/valise/internal/format/csvtext"
 )
 
 var auditColumns = []string{
@@ -67,10 +68,7 @@ func auditRow(e AuditEvent) []string {
 		strconv.FormatInt(e.Bytes, 10), strconv.FormatInt(max(e.Times, 1), 10), e.About,
 	}
 	for i, cell := range row {
-		row[i] = formulaStart.ReplaceAllString(cell, "$1'$2")
+		row[i] = csvtext.Cell(cell)
 	}
 	return row
 }
-
-// formulaStart matches where a spreadsheet would start a formula. In some locales, it also splits cells at semicolons.
-var formulaStart = regexp.MustCompile(`(^|[;\t\r\n])([\s"]*[-=+@＝＋－＠])`)
