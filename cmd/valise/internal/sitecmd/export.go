@@ -33,6 +33,10 @@ Each account and each shared folder gets a directory with:
               "valise cluster retention --deleted" covers them
   index.csv   the file for each content identifier (CID) that appears in a link
 
+authors.csv has the author and the modification time of each version, and
+members.csv has the members of shared folders and files. A shared folder inside
+another is exported at its place in files/, even if it is restricted.
+
 Other files in the trash are not exported. --account also exports the shared
 folders that inherited the account's legal hold, or received its files when it was
 offboarded.

@@ -88,7 +88,7 @@ func exportedFiles(t *testing.T, n *nodetest.Node, owner string) map[string]stri
 
 	files := map[string]string{}
 	err := filepath.WalkDir(dir, func(name string, d os.DirEntry, err error) error {
-		if err != nil || d.IsDir() || d.Name() == "index.csv" {
+		if err != nil || d.IsDir() || slices.Contains([]string{"index.csv", "authors.csv", "members.csv"}, d.Name()) {
 			return err
 		}
 		path := stableExportPath(filepath.ToSlash(strings.TrimPrefix(name, dir)))

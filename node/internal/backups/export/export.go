@@ -8,10 +8,14 @@
 //	deleted/TIME ID/        one entry of the trash, with its own files/ and versions/
 //	messages/               original messages
 //	index.csv               the path of each CID
+//	authors.csv             the author and the modification time of each version
+//	members.csv             the members of each shared folder and shared file
 //	scim.json               the attributes of a user whom a directory provisions
 //	attach-for.txt          the user's list of recipients who get ordinary attachments
 //	link-notes.json         the notes on the pages of the user's links
 //	lost-links.json         the messages whose links a recent restore has lost
+//
+// A shared folder inside another has no directory of its own. It is at its place in files/.
 //
 // The trash is exported only if a legal hold or a retention period for deleted files applies. An export of one account
 // includes the shared folders that inherited its hold or received its files in an offboarding.
@@ -27,11 +31,9 @@
 package export
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
@@ -46,6 +48,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/compliance/auditlog"
+	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/node/internal/storage/blobs"
@@ -66,7 +69,9 @@ type Export struct {
 	Sample bool
 
 	result apitypes.Exported
-	index  *csv.Writer
+
+	// The tables of the current directory. Their errors are checked when they are closed.
+	index, authors, members *table
 }
 
 // A driveDir is a drive and the directory that it is exported to.
@@ -116,8 +121,9 @@ func (e *Export) view(fn func(*replication.Tx) error) error {
 // unique.
 func (e *Export) driveDirs(only authz.AccountID) (dirs []driveDir, err error) {
 	var selected []authz.AccountID
+	isSelected := func(id authz.AccountID) bool { return only == "" || slices.Contains(selected, id) }
 	add := func(kind, name string, id authz.AccountID) {
-		if only == "" || slices.Contains(selected, id) {
+		if isSelected(id) {
 			dirs = append(dirs, driveDir{drive: id, path: path.Join(kind, driveDirName(name, id))})
 		}
 	}
@@ -142,7 +148,10 @@ func (e *Export) driveDirs(only authz.AccountID) (dirs []driveDir, err error) {
 			if err != nil {
 				return err
 			}
-			add("shared", s.Name, s.Drive)
+			isInExportedFolder := slices.ContainsFunc(drivetree.Enclosing(tx, s.Drive)[1:], isSelected)
+			if !isInExportedFolder {
+				add("shared", s.Name, s.Drive)
+			}
 		}
 		return nil
 	})
@@ -188,24 +197,16 @@ func drivesOf(tx authz.Reader, id authz.AccountID) ([]authz.AccountID, error) {
 	return drives, nil
 }
 
-// exportDrive exports one drive and writes its index.csv.
+// exportDrive exports one drive and writes its tables, even after a failure.
 func (e *Export) exportDrive(ctx context.Context, dir driveDir) error {
-	indexFile, err := e.Target.Index(path.Join(dir.path, "index.csv"))
-	if err != nil {
-		return err
+	e.index = e.createTable(dir, "index.csv", "cid", "path")
+	e.authors = e.createTable(dir, "authors.csv", "path", "author", "modified")
+	e.members = e.createTable(dir, "members.csv", "path", "restricted", "member", "right", "users in the group")
+	err := cmp.Or(e.index.err, e.authors.err, e.members.err)
+	if err == nil {
+		err = e.exportContents(ctx, dir)
 	}
-	buffer := bufio.NewWriter(indexFile)
-	e.index = csv.NewWriter(buffer)
-	_ = e.index.Write([]string{"cid", "path"}) // errors are checked after Flush
-
-	exportErr := e.exportContents(ctx, dir)
-
-	// Complete the index even after a failure.
-	e.index.Flush()
-	indexErr := e.index.Error()
-	flushErr := buffer.Flush()
-	closeErr := indexFile.Close()
-	return cmp.Or(exportErr, indexErr, flushErr, closeErr)
+	return cmp.Or(err, e.index.close(), e.authors.close(), e.members.close())
 }
 
 // exportContents exports a drive's files, attachments, trash and messages.
@@ -213,6 +214,9 @@ func (e *Export) exportContents(ctx context.Context, dir driveDir) error {
 	top := drivetree.Top
 	if strings.HasPrefix(dir.path, "shared/") {
 		top = drivetree.SharedTop(dir.drive)
+		if err := e.listFolderMembers(dir.drive, "files"); err != nil {
+			return err
+		}
 	}
 	if err := e.exportFolder(ctx, dir, top, ""); err != nil {
 		return err
@@ -222,23 +226,26 @@ func (e *Export) exportContents(ctx context.Context, dir driveDir) error {
 			return err
 		}
 	}
-	if err := e.exportTrash(ctx, dir); err != nil {
+	if err := e.exportTrash(ctx, dir, ""); err != nil {
 		return err
 	}
 	return e.exportMessages(ctx, dir)
 }
 
 // exportTrash exports the deleted files of a drive if the organisation must keep them. Each entry of the trash gets
-// its own directory, because several may have had the same path.
-func (e *Export) exportTrash(ctx context.Context, dir driveDir) error {
+// its own directory, because several may have had the same path. topPath is the path of a nested folder.
+func (e *Export) exportTrash(ctx context.Context, dir driveDir, topPath string) error {
 	mustKeep := false
 	err := e.view(func(tx *replication.Tx) error {
-		_, underLegalHold, err := drive.LoadHold(tx, dir.drive)
-		if err != nil {
-			return err
+		for _, id := range drivetree.Enclosing(tx, dir.drive) {
+			_, underLegalHold, err := drive.LoadHold(tx, id)
+			if err != nil {
+				return err
+			}
+			mustKeep = mustKeep || underLegalHold
 		}
 		retention, err := drive.DeletedRetention(tx)
-		mustKeep = underLegalHold || retention > 0
+		mustKeep = mustKeep || retention > 0
 		return err
 	})
 	if err != nil || !mustKeep {
@@ -255,7 +262,7 @@ func (e *Export) exportTrash(ctx context.Context, dir driveDir) error {
 		if err != nil {
 			return e.recordFailure(ctx, path.Join(dir.path, dir.trashDir), err)
 		}
-		return e.exportEntry(ctx, dir, entry, originalPath)
+		return e.exportEntry(ctx, dir, entry, path.Join(topPath, originalPath))
 	})
 }
 
@@ -271,12 +278,33 @@ func (e *Export) exportFolder(ctx context.Context, dir driveDir, id authz.FileID
 
 func (e *Export) exportEntry(ctx context.Context, dir driveDir, entry drivetree.Entry, relPath string) error {
 	switch {
-	case entry.Shared != "": // exported as a separate drive
-		return nil
+	case entry.Shared != "":
+		return e.exportNested(ctx, dir, entry, relPath)
 	case entry.Folder:
 		return e.exportFolder(ctx, dir, entry.ID, relPath)
 	}
 	return e.exportFile(ctx, dir, entry, relPath)
+}
+
+// exportNested exports a shared folder at its entry in the folder above. It skips a member's own entry.
+func (e *Export) exportNested(ctx context.Context, dir driveDir, entry drivetree.Entry, relPath string) error {
+	var folder drivetree.SharedFolder
+	err := e.view(func(tx *replication.Tx) error {
+		folder, _ = drivetree.Nested(tx, entry.Shared)
+		return nil
+	})
+	if err != nil || folder.Entry != entry.ID {
+		return err
+	}
+
+	dir.drive = folder.Drive
+	if err := e.listFolderMembers(dir.drive, path.Join(dir.trashDir, "files", relPath)); err != nil {
+		return err
+	}
+	if err := e.exportFolder(ctx, dir, drivetree.SharedTop(dir.drive), relPath); err != nil {
+		return err
+	}
+	return e.exportTrash(ctx, dir, relPath)
 }
 
 // eachEntry calls fn for every entry of a folder, outside any view of the ledger.
@@ -312,14 +340,20 @@ func (e *Export) eachEntry(dir driveDir, folder authz.FileID, fn func(drivetree.
 // exportFile exports every version of a file: the newest under files/, the others under versions/.
 func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.Entry, relPath string) error {
 	var versions []drive.Version
+	var authors []string
 	err := e.view(func(tx *replication.Tx) error {
 		for v, err := range drive.Versions(tx, entry.ID) {
-			versions = append(versions, v)
 			if err != nil {
 				return err
 			}
+			versions = append(versions, v)
+			authors = append(authors, driveview.DisplayName(tx, cmp.Or(v.By, dir.drive)))
 		}
-		return nil
+		grantees, err := drivetree.FileGrantees(tx, entry.ID)
+		if err != nil {
+			return err
+		}
+		return e.listGrantees(tx, path.Join(dir.trashDir, "files", relPath), false, grantees)
 	})
 	if err != nil {
 		return e.recordFailure(ctx, path.Join(dir.path, dir.trashDir, "files", relPath), err)
@@ -336,7 +370,8 @@ func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.E
 			name = path.Join(dir.trashDir, "versions", relPath, strconv.Itoa(int(v.Number)), entry.Name)
 			count = &e.result.Versions
 		}
-		_ = e.index.Write([]string{v.Root.String(), name})
+		e.index.write(v.Root.String(), name)
+		e.authors.writeText(name, authors[i], modifiedAt(v).UTC().Format(time.RFC3339))
 
 		if err := e.exportVersion(ctx, v, path.Join(dir.path, name), count); err != nil {
 			return err
@@ -345,19 +380,22 @@ func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.E
 	return nil
 }
 
+func modifiedAt(version drive.Version) time.Time {
+	if version.Modified != 0 {
+		return time.Unix(0, version.Modified)
+	}
+	return version.Created
+}
+
 // exportVersion writes one version of a file to filePath and increments *count.
 func (e *Export) exportVersion(ctx context.Context, version drive.Version, filePath string, count *int) error {
 	file := File{
 		Path:       filePath,
 		Size:       version.Size,
-		Time:       version.Created,
+		Time:       modifiedAt(version),
 		ContentID:  version.Root.Bytes(),
 		Executable: version.Executable,
 	}
-	if version.Modified != 0 {
-		file.Time = time.Unix(0, version.Modified)
-	}
-
 	return e.writeIfChanged(ctx, file, count, func() (io.ReadCloser, error) {
 		key, err := version.RootKey(e.Links.Cluster.Keys)
 		if err != nil {
