@@ -4,12 +4,14 @@ import (
 	"github.com/valise-mail/valise/internal/adminapi"
 	"github.com/valise-mail/valise/node/internal/accounts/invitations"
 	"github.com/valise-mail/valise/node/internal/directory/ldapsync"
+	"github.com/valise-mail/valise/node/internal/drive/imports"
 	"github.com/valise-mail/valise/node/internal/links"
 )
 
 // Operations binds each admin operation to the method that performs it. They act for a.Operator, except that those of
 // the cluster take their actor from the context (see cluster.WithRequester).
 func (a admin) Operations() adminapi.Table {
+	fileImport := imports.Admin{Operator: a.Operator, Folders: a.foldersAdmin.Folders}
 	return adminapi.BindAll(
 		adminapi.Status.Bind(a.Status),
 		adminapi.Overview.Bind(a.Overview),
@@ -138,5 +140,9 @@ func (a admin) Operations() adminapi.Table {
 		adminapi.Holds.Bind(a.Holds),
 		adminapi.Hold.Bind(a.Hold),
 		adminapi.Export.Bind(a.Export),
+
+		adminapi.ImportDirectory.Bind(fileImport.Directory),
+		adminapi.ImportEntries.Bind(fileImport.Entries),
+		adminapi.ImportContent.Bind(fileImport.Content),
 	)
 }

@@ -84,6 +84,8 @@ var outsideRestoreModel = map[string]string{
 		admin.Sync`,
 	"needs an LDAP server, so TestRestoreKeepsBindingsApart restores it": `
 		admin.Settle`,
+	"only adds files and folders, and TestImportResumesAfterARestore restores it": `
+		admin.Directory admin.Entries admin.Content`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

@@ -1,6 +1,9 @@
 package adminapi
 
-import "github.com/valise-mail/valise/internal/types/apitypes"
+import (
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/importtypes"
+)
 
 // This file declares every admin operation. A released path, and the JSON of its types, cannot change.
 
@@ -274,4 +277,14 @@ var (
 	Hold = action[apitypes.HoldRequest]("/v1/holds")
 	// Export writes files and messages to a directory, as plain files.
 	Export = job[apitypes.ExportRequest, apitypes.Exported]("/v1/export")
+)
+
+// Importing a file server.
+var (
+	// ImportDirectory lists the users and groups, with their quotas.
+	ImportDirectory = query[importtypes.Directory]("/v1/import/directory")
+	// ImportEntries creates the folders of a batch, and reports which of its files need ImportContent.
+	ImportEntries = importUpload("/v1/import/entries")
+	// ImportContent stores a batch of files.
+	ImportContent = importUpload("/v1/import/content")
 )

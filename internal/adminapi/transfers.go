@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/httpapi"
 	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/internal/types/importtypes"
 )
 
 // This file has the shapes of the operations whose request or response body is raw content. They have no timeout.
@@ -23,6 +24,7 @@ type (
 	downloadFunc = func(context.Context, io.Writer) error
 	explainFunc  = func(context.Context, apitypes.MailEnvelope, io.Reader) (apitypes.MailExplanation, error)
 	messageFunc  = func(context.Context, io.Reader) (io.ReadSeekCloser, error)
+	importFunc   = func(context.Context, io.Reader) ([]importtypes.Result, error)
 
 	// For the client of an upload, size is the Content-Length, or -1 if that is unknown.
 	sizedPutFunc = func(ctx context.Context, r apitypes.PutRequest, content io.Reader, size int64) (apitypes.PutDone, error)
@@ -153,6 +155,26 @@ func messageUpload(path string) *Op[explainFunc] {
 		}
 	}
 	return &Op[explainFunc]{declare(http.MethodPost, path), serve, remote}
+}
+
+// importUpload declares an operation that receives a batch of package importtypes as the request body.
+func importUpload(path string) *Op[importFunc] {
+	serve := func(s server, w http.ResponseWriter, r *http.Request, fn importFunc) {
+		results, err := fn(r.Context(), errkind.InputReader(r.Body))
+		_, _ = io.Copy(io.Discard, r.Body) // the client sends the whole body before it reads the response
+		s.respond(w, r, results, err)
+	}
+	remote := func(c *Client) importFunc {
+		return func(ctx context.Context, batch io.Reader) (results []importtypes.Result, err error) {
+			req, err := http.NewRequestWithContext(ctx, http.MethodPost, origin+path, batch)
+			if err != nil {
+				return nil, err
+			}
+			err = c.send(req, &results)
+			return results, err
+		}
+	}
+	return &Op[importFunc]{declare(http.MethodPost, path), serve, remote}
 }
 
 // download declares an operation without a request that writes a response of any length.

@@ -118,6 +118,9 @@ var table = map[string][]Kind{
 	"node/internal/drive/folders": {
 		{"ng", 1, Dropped, Unwatched, "warning about expiring files"},
 	},
+	"node/internal/drive/imports": {
+		{"nii", 1, Restored, Unwatched, "imported file or folder"},
+	},
 	"node/internal/health/growth": {
 		{"niv", 1, Restored, Unwatched, "daily storage usage"},
 	},

@@ -19,7 +19,7 @@ func TestOperatorOperationsAreUnreachable(t *testing.T) {
 		adminapi.Original, adminapi.Share, adminapi.Put, adminapi.Files, adminapi.DriveFiles, adminapi.LostFiles,
 		// Paths on the server, and restores
 		adminapi.Export, adminapi.Backup, adminapi.RestoreFile, adminapi.Revocations, adminapi.OpenLinks,
-		adminapi.DeclareRollback,
+		adminapi.DeclareRollback, adminapi.ImportEntries, adminapi.ImportContent,
 		// Permanent deletion
 		adminapi.Delete, adminapi.DeleteAccount, adminapi.AuditErase, adminapi.Hold,
 	}
