@@ -138,6 +138,13 @@ func (l *List) warnAboutUnusedValues(r row, a apitypes.ImportAccount) {
 
 // decode converts a file to UTF-8 with Unix line breaks. It assumes a legacy encoding only on good evidence, because a
 // wrong guess would garble names.
+// Decode converts a file that a spreadsheet has saved to UTF-8 with Unix line ends, as Read does.
+func Decode(data []byte, encoding string) (text string, warnings []string, err error) {
+	var list List
+	text, err = list.decode(data, encoding)
+	return text, list.Warnings, err
+}
+
 func (l *List) decode(data []byte, encoding string) (string, error) {
 	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
 		return "", errhint.Add(errors.New("this is a workbook or an archive, not a CSV file"), `save the sheet as "CSV UTF-8"`)

@@ -24,7 +24,7 @@ var layers = [][]string{
 	{"internal/types", "internal/netio", "internal/testutil"},
 	{"internal/testutil/s3test", "internal/testutil/daemon", "internal/httpapi"},
 	{"internal/adminapi", "internal/accountcsv", "internal/testutil/imaptest", "internal/testutil/rspamdtest"},
-	{"dht", "replication", "node/store", "mailgw", "internal/client", "internal/mailtrace", "thunderbird"},
+	{"dht", "replication", "node/store", "mailgw", "internal/client", "internal/mailtrace", "internal/fileimport", "thunderbird"},
 	{"replication/copies", "node/audit", "node/backup", "node/chat", "node/scan", "node/sentfolder"},
 	{"node/internal/state"},
 	{"node/drive", "node/internal/cluster"},
