@@ -83,6 +83,7 @@ func Commands() []cli.Command {
 		declare(mailboxSlimCommand),
 		declare(mailboxUnslimCommand),
 		declare(putCommand),
+		declare(importCommand),
 		declare(filesCommand),
 		declare(shareCommand),
 		declare(linksCommand),
