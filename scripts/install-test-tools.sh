@@ -33,6 +33,7 @@ need ejabberd ejabberdctl
 need slapd slapd
 need ldap-utils ldapadd
 need "samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind" samba
+need acl setfacl
 need npm npm
 need curl curl
 need wget wget

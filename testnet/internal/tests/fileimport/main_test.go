@@ -1,0 +1,10 @@
+// Package fileimport tests "valise import" with real processes.
+package fileimport
+
+import (
+	"testing"
+
+	"github.com/valise-mail/valise/internal/testutil/ballast"
+)
+
+func TestMain(m *testing.M) { ballast.Run(m) }

@@ -1,0 +1,17 @@
+//go:build long || external
+
+package fileimport
+
+import (
+	"testing"
+	"time"
+)
+
+func waitUntil(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("timed out waiting until", what)
+		}
+	}
+}
