@@ -124,7 +124,7 @@ func (d *directory) find(name string) (match, error) {
 	if g := d.groups[filename.Fold(name)]; g != nil {
 		return match{group: g}, nil
 	}
-	return match{}, fmt.Errorf("Valise has no user or group %q", name)
+	return match{}, fmt.Errorf("there is no user or group %q in Valise", name)
 }
 
 // choose applies the name rows of a plan.

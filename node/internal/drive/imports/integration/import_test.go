@@ -256,6 +256,7 @@ func TestSecondImportFollowsStricterPermissions(t *testing.T) {
 	for _, name := range []string{"HR/a", "HR/Team", "HR/Later"} {
 		f.acls[name] = editableBy("ann")
 	}
+	f.acls["HR/Later/d"] = f.acls["HR"] // only its folder protects it
 	for _, name := range []string{"HR/a", "HR/Team/c", "HR/Later/d"} {
 		f.write(name, "secret")
 	}
@@ -316,6 +317,9 @@ func TestImportChecksQuotas(t *testing.T) {
 func TestUnreadableAndChangingFilesFailAlone(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nodetest.New(t), "HR/a", "HR/growing", "HR/locked", "HR/swapped", "HR/z", "ann/private")
+	for _, name := range []string{"/HR/swapped", "/ann/private"} { // only their identity differs
+		must.OK(t, os.Chtimes(f.root+name, time.Unix(1e9, 0), time.Unix(1e9, 0)))
+	}
 	f.propose()
 	f.beforeOpen = func(name string) error {
 		switch name {
