@@ -129,6 +129,10 @@ func (c *call) moveAcrossDrives(
 			c.printLostAccess(total)
 			return fmt.Errorf("%s (%d of %d were moved): %w", e.Path, i, len(sources), err)
 		}
+		if len(result.Members) > 0 {
+			warnings = append(warnings, fmt.Sprintf(`a copy of %q stays in the trash, where its folder's members can read it; `+
+				`a manager can delete it with "valise trash empty %s"`, e.Path, e.ID))
+		}
 		c.warn(warnings)
 		mergeResults(&total, result)
 	}
@@ -152,8 +156,9 @@ var mvCommand = command{
 Moves files and folders into the folder DESTINATION, or renames a single file or
 folder to DESTINATION. Existing links keep working. Nothing is overwritten.
 
-After a move into or out of a shared folder, links serve no later changes. Older
-versions stay in the trash of the original location.`,
+After a move into or out of a shared folder, or a subfolder with its own members,
+links serve no later changes. A copy with the older versions stays in the trash of
+the original location, where that folder's members can read it.`,
 	Examples: `
 valise mv plan.pdf budget.ods Projects
 

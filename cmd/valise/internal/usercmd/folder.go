@@ -190,7 +190,11 @@ valise folder members Projects carl@example.org none`,
 		}
 
 		for _, path := range resp.RemainingFiles {
-			fmt.Fprintf(c.Stderr, "warning: %q is still shared with this user; see \"valise members\"\n", folder.Path+"/"+path)
+			command := "valise members"
+			if strings.HasSuffix(path, "/") {
+				command = "valise folder members"
+			}
+			fmt.Fprintf(c.Stderr, "warning: %q is still shared with this user; see %q\n", folder.Path+"/"+path, command)
 		}
 		if removing {
 			fmt.Fprintln(c.Stderr,

@@ -231,8 +231,8 @@ func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree
 	entries = []drivetree.Entry{top.Entry}
 	for i := 0; i < len(entries); i++ {
 		if c.Move && entries[i].Shared != "" {
-			return nil, errhint.As(fmt.Errorf("%q is a shared folder and cannot be moved to another drive",
-				entries[i].Name), apitypes.ErrInvalidLocation)
+			err := fmt.Errorf("%q has its own members, so it cannot be moved into or out of a shared folder", entries[i].Name)
+			return nil, errhint.Add(errhint.As(err, apitypes.ErrInvalidLocation), "move its contents instead")
 		}
 		if !entries[i].Folder {
 			continue

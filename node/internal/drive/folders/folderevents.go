@@ -1,7 +1,9 @@
 package folders
 
 import (
+	"bytes"
 	"context"
+	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -18,39 +20,78 @@ const (
 	maxEventScan = 20_000
 )
 
-// FolderActivity lists the latest changes in a folder and its subfolders, newest first. It leaves out shared folders
-// inside it, and the changes from before the caller became a member.
+// FolderActivity lists the latest changes in a folder and its subfolders, newest first. It leaves out the shared folders
+// inside a private one, and the changes from before the caller became a member.
 func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, id string) (result apitypes.FolderEvents, err error) {
+	result.Events = []apitypes.FolderEvent{}
 	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
-		result.Events = []apitypes.FolderEvent{}
 		v := viewOf(tx, caller)
 		folder, err := v.FindLive(authz.FileID(id))
 		if err != nil || !folder.Folder {
 			return err
 		}
-		driveID, root := folder.ChildLocation()
-		inside := subtree{tx: tx, drive: driveID, known: map[authz.FileID]bool{root: true, "": false}}
-		scanned := 0
-		for c, err := range drivetree.LatestChanges(tx, driveID, drivetree.JoinPosition(tx, driveID, caller.Account), tx.Index()) {
-			scanned++
-			if err != nil || scanned > maxEventScan || len(result.Events) == maxFolderEvents {
+		inside := subtree{view: v, known: map[authz.FileID]bool{folder.Resource().ID: true, "": false}}
+		var events []feedEvent
+		for _, feed := range v.feedsOf(folder.Resource()) {
+			events, err = inside.addEvents(tx, events, feed)
+			if err != nil {
 				return err
 			}
-			event, ok := inside.eventOf(c)
-			if ok && !c.OnlyAccess && (driveID == caller.Account || !v.IsOutOfReach(c.Resource().ID)) {
-				result.Events = append(result.Events, event)
-			}
+		}
+		for _, e := range events {
+			result.Events = append(result.Events, e.FolderEvent)
 		}
 		return nil
 	})
 	return result, err
 }
 
+// feedsOf returns the drives whose feeds have changes in a folder: its own, those of the nested folders inside it, and those
+// that it was a part of before it became nested.
+func (v view) feedsOf(folder drivetree.Resource) []authz.AccountID {
+	if folder.Drive == v.Account {
+		return []authz.AccountID{v.Account}
+	}
+	enclosing := drivetree.Enclosing(v.Tx, folder.Drive)
+	return slices.DeleteFunc(drivetree.VisibleFolders(v.Tx, v.Account), func(drive authz.AccountID) bool {
+		return !slices.Contains(enclosing, drive) && !slices.Contains(v.foldersAbove(drive), folder)
+	})
+}
+
+type feedEvent struct {
+	apitypes.FolderEvent
+	position drivetree.Position
+}
+
 // A subtree decides which folders are now in one folder, or were deleted from it.
 type subtree struct {
-	tx    authz.Reader
-	drive authz.AccountID
+	view
 	known map[authz.FileID]bool
+}
+
+// addEvents merges the changes in a drive's feed into events, and returns the newest maxFolderEvents.
+func (s subtree) addEvents(tx *replication.Tx, events []feedEvent, drive authz.AccountID) ([]feedEvent, error) {
+	since := drivetree.JoinPosition(tx, drive, s.Account)
+	if len(events) == maxFolderEvents && events[maxFolderEvents-1].position.Index() > since.Index() {
+		since = events[maxFolderEvents-1].position
+	}
+	scanned, added := 0, 0
+	for c, err := range drivetree.LatestChanges(tx, drive, since, tx.Index()) {
+		if err != nil {
+			return nil, err
+		}
+		scanned++
+		if scanned > maxEventScan || added == maxFolderEvents {
+			break
+		}
+		event, ok := s.eventOf(c)
+		if ok && !c.OnlyAccess && (drive == s.Account || !s.IsOutOfReach(c.Resource().ID)) {
+			events = append(events, feedEvent{event, c.Position})
+			added++
+		}
+	}
+	slices.SortFunc(events, func(a, b feedEvent) int { return bytes.Compare(b.position[:], a.position[:]) })
+	return events[:min(len(events), maxFolderEvents)], nil
 }
 
 func (s subtree) contains(folder authz.FileID) bool {
@@ -58,7 +99,13 @@ func (s subtree) contains(folder authz.FileID) bool {
 		return inside
 	}
 	s.known[folder] = false
-	e, err := drivetree.Find(s.tx, s.drive, folder)
+	e, err := drivetree.FindAny(s.Tx, folder)
+	if err != nil { // it may be the root of a nested folder
+		e, err = s.MountPoint(authz.AccountID(folder))
+		if e.Drive == s.Account {
+			return false
+		}
+	}
 	s.known[folder] = err == nil && s.contains(e.OriginalParent())
 	return s.known[folder]
 }
@@ -71,7 +118,7 @@ func (s subtree) eventOf(c drivetree.Change) (apitypes.FolderEvent, bool) {
 	}
 	event := apitypes.FolderEvent{ID: driveview.APIEntry(c.Entry).ID, Name: c.Name, At: c.By.At}
 	if c.By.Account != "" {
-		event.By, event.ByAddress = driveview.NameAndAddress(s.tx, c.By.Account)
+		event.By, event.ByAddress = driveview.NameAndAddress(s.Tx, c.By.Account)
 	}
 	switch {
 	case c.Kind == drivetree.Gone:

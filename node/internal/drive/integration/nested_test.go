@@ -364,3 +364,49 @@ func TestUploadSurvivesTheSharingOfItsSubfolder(t *testing.T) {
 	nodetest.WantEqual(t, "content", string(nodetest.VersionOf(t, d.cat.Client, stored)), "long upload")
 	nodetest.WantNoMiscounts(t, n)
 }
+
+func TestActivityIncludesTheSubfoldersThatTheUserSees(t *testing.T) {
+	t.Parallel()
+	d := newDepartment(t, nodetest.New(t))
+	activity := func(e nodetest.Employee, folder string) string {
+		var names []string
+		for _, event := range must.Value[apitypes.FolderEvents](t)(e.Node.Folders.FolderActivity(t.Context(), e.Caller(), folder)).Events {
+			names = append(names, event.Name)
+		}
+		return strings.Join(names, " ")
+	}
+	d.share(false, d.cat)
+	d.cat.Save(d.salaries, "bonus.txt", "bonus")
+	d.ann.Save(d.hr, "rota.txt", "rota")
+	nodetest.WantEqual(t, "HR", activity(d.bob, d.hr), "rota.txt bonus.txt pay.txt leave.txt Salaries 2026")
+	nodetest.WantEqual(t, "Salaries", activity(d.bob, d.salaries), "bonus.txt pay.txt")
+	nodetest.WantEqual(t, "Salaries for the new member", activity(d.cat, d.salaries), "bonus.txt")
+
+	d.share(true)
+	nodetest.WantEqual(t, "HR without Salaries", activity(d.bob, d.hr), "rota.txt leave.txt 2026")
+}
+
+func TestRemovingAMemberNamesWhatTheyKeepInSubfolders(t *testing.T) {
+	t.Parallel()
+	d := newDepartment(t, nodetest.New(t))
+	d.share(true, d.bob)
+	d.ann.ShareFile(d.pay.ID, d.bob, "read")
+	nodetest.SetMember(t, d.ann.Client, d.hr, d.cat.Address, "manage")
+
+	hidden, _ := nodetest.TrySetMember(t, d.cat.Client, d.hr, d.bob.Address, "none")
+	nodetest.WantEqual(t, "for a manager who cannot see it", len(hidden.RemainingFiles), 0)
+	nodetest.SetMember(t, d.ann.Client, d.hr, d.bob.Address, "read")
+	shown, _ := nodetest.TrySetMember(t, d.ann.Client, d.hr, d.bob.Address, "none")
+	nodetest.WantEqual(t, "for its manager", fmt.Sprint(shown.RemainingFiles), "[2026/Salaries/ 2026/Salaries/pay.txt]")
+}
+
+func TestCopyingARestrictedSubfolderWarnsOfNewReaders(t *testing.T) {
+	t.Parallel()
+	d := newDepartment(t, nodetest.New(t))
+	d.share(true)
+	action := apitypes.AccessAction{ID: d.year, Copy: &api.CopyRequest{In: d.hr, Name: "2027"}}
+	change := must.Value[apitypes.AccessChange](t)(d.ann.Node.Folders.PreviewAccess(t.Context(), d.ann.Caller(), action))
+	if gained := fmt.Sprint(change.Gained); !strings.Contains(gained, d.bob.Address) {
+		t.Errorf("gained: %s", gained)
+	}
+}

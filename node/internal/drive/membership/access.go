@@ -168,3 +168,32 @@ func groupOnlyAccessError(tx authz.Reader, folder, account authz.AccountID, addr
 	return errhint.Add(err,
 		"a manager can remove the group from the folder, or an operator can remove the user from the group")
 }
+
+// stillShared returns the paths of up to memberSyncBatch files and subfolders of a shared folder that an account is a member of.
+// It omits those that the view does not show. The path of a subfolder ends in a slash.
+func stillShared(v driveview.View, folder, account authz.AccountID) (paths []string, err error) {
+	var ids []authz.FileID
+	for id := range drivetree.FilesSharedWith(v.Tx, account, "") {
+		ids = append(ids, id)
+	}
+	for _, drive := range drivetree.SharedWith(v.Tx, account) {
+		ids = append(ids, drivetree.SharedTop(drive))
+	}
+	v.Scope = drivetree.SharedTop(folder) // from here on, v finds only entries inside the folder, with paths that start there
+	for _, id := range ids {
+		e, err := v.Find(id)
+		if err != nil || id == v.Scope || len(paths) == memberSyncBatch {
+			continue
+		}
+		described, err := v.EntryWithPath(e.Entry)
+		if err != nil {
+			return nil, err
+		}
+		if e.Folder {
+			described.Path += "/"
+		}
+		paths = append(paths, described.Path)
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths), nil
+}

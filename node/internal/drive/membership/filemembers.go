@@ -324,20 +324,3 @@ func acceptFileInvitations(tx authz.ReadWriter, account authz.AccountID, address
 	}
 	return nil
 }
-
-// filesStillShared returns the paths of up to memberSyncBatch files of a shared folder that an account can read as their member.
-func filesStillShared(tx authz.Reader, folder, account authz.AccountID) (paths []string, err error) {
-	for id := range drivetree.FilesSharedWith(tx, account, "") {
-		e, err := drivetree.Find(tx, folder, id)
-		if err != nil || len(paths) == memberSyncBatch {
-			continue
-		}
-		path, err := drivetree.Path(tx, e)
-		if err != nil {
-			return nil, err
-		}
-		paths = append(paths, path)
-	}
-	slices.Sort(paths)
-	return slices.Compact(paths), nil
-}

@@ -93,12 +93,17 @@ async function recent(): Promise<SearchResult> {
 
 /** Returns the user's own trash together with that of every shared folder they can edit. */
 async function allTrash(): Promise<SearchResult> {
+  const parallelRequests = 6
   const entries: Entry[] = []
-  for (const id of ['trash', ...state.shared.folders.filter(f => f.may !== 'read').map(f => f.id)]) {
-    for await (const page of listPages(id, { trash: 1 })) {
-      entries.push(...page.entries)
+  const ids = ['trash', ...state.shared.folders.filter(f => f.may !== 'read').map(f => f.id)].values()
+  const listRemaining = async () => {
+    for (const id of ids) {
+      for await (const page of listPages(id, { trash: 1 })) {
+        entries.push(...page.entries)
+      }
     }
   }
+  await Promise.all(Array.from({ length: parallelRequests }, listRemaining))
   return { entries }
 }
 
