@@ -149,6 +149,7 @@ func ReadPlan(data []byte, encoding string) (plan Plan, err error) {
 			Type: strings.ToLower(cell("type")), Source: unescape(cell("source")),
 			Destination: unescape(cell("destination")), Quota: unescape(cell("quota")),
 		}
+		row.Files, _ = strconv.Atoi(cell("files")) // only for showing progress
 		row.line, _ = lines.FieldPos(0)
 		if row.Type == typeVersion && row.Source != planVersion {
 			return nil, row.wrap(fmt.Errorf("this release cannot read plans of version %q", row.Source))
@@ -243,7 +244,7 @@ func (r *Row) check() error {
 	return nil
 }
 
-// Summary adds up the files of a plan that Propose has returned.
+// Summary adds up the files of a plan. It has their size only if Propose has returned the plan.
 func (p Plan) Summary() (s Summary) {
 	for _, row := range p {
 		s.Files += row.Files

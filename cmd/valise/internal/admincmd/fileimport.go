@@ -28,8 +28,9 @@ type importCall struct {
 	user, passwordFile string
 	encoding           string
 
-	job fileimport.Import
-	bar *progress.Progress
+	job          fileimport.Import
+	bar          *progress.Progress
+	plannedFiles int
 }
 
 var importCommand = cli.Spec[*importCall]{
@@ -81,7 +82,7 @@ valise import --apply --user backup smb://files.example.org/data plan.csv`,
 
 		c.bar = progress.New(c.Stderr.Writer, 0)
 		c.job.Node = c.Client()
-		c.job.Progress = func(files int, bytes int64) { c.bar.Show(formatFiles(files, bytes)) }
+		c.job.Progress = c.showProgress
 		if c.manager != "" {
 			return c.writePlan(ctx, planFile)
 		}
@@ -89,11 +90,20 @@ valise import --apply --user backup smb://files.example.org/data plan.csv`,
 		if err != nil {
 			return err
 		}
+		c.plannedFiles = plan.Summary().Files
 		if c.apply {
 			return c.applyPlan(ctx, plan, strings.TrimSuffix(planFile, ".csv")+"-report.csv")
 		}
 		return c.checkPlan(ctx, plan)
 	},
+}
+
+func (c *importCall) showProgress(files int, bytes int64) {
+	text := formatFiles(files, bytes)
+	if files <= c.plannedFiles {
+		text += fmt.Sprintf(" of about %d", c.plannedFiles)
+	}
+	c.bar.Show(text)
 }
 
 func formatFiles(files int, bytes int64) string {

@@ -158,15 +158,15 @@ func measureImport(b *testing.B, source string, files int) {
 }
 
 func measureRclone(b *testing.B, source string) {
-	if _, err := exec.LookPath("rclone"); err != nil {
-		b.Skip(err)
+	if err := exec.Command("rclone", "version", "--webdav-pacer-min-sleep=0").Run(); err != nil {
+		b.Skip("this needs rclone 1.63 or later, because older ones wait 10 ms between requests")
 	}
 	m := newMigration(b, source)
 	defer m.cluster.KillNodes(0)
 	cmd := exec.Command("sh", "-ec", `export RCLONE_WEBDAV_PASS=$(echo "$TOKEN" | rclone obscure -)
 		rclone copy --config none --webdav-url $SITE/dav/ --webdav-vendor owncloud --webdav-user you@example.org "$SOURCE" :webdav:Data`)
 	cmd.Env = append(os.Environ(), "SITE="+m.client.Site, "TOKEN="+m.client.Token, "SOURCE="+source,
-		"RCLONE_TRANSFERS=16", "RCLONE_WEBDAV_PACER_MIN_SLEEP=0") // by default, rclone waits 10 ms between requests
+		"RCLONE_TRANSFERS=16", "RCLONE_WEBDAV_PACER_MIN_SLEEP=0")
 	start := time.Now()
 	must.Value[string](b)(proctest.Output(cmd))
 	b.ReportMetric(time.Since(start).Seconds(), "rclone-s")
