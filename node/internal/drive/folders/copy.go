@@ -231,8 +231,9 @@ func (c *copyJob) list(tx *replication.Tx, id authz.FileID) (entries []drivetree
 	entries = []drivetree.Entry{top.Entry}
 	for i := 0; i < len(entries); i++ {
 		if c.Move && entries[i].Shared != "" {
-			err := fmt.Errorf("%q has its own members, so it cannot be moved into or out of a shared folder", entries[i].Name)
-			return nil, errhint.Add(errhint.As(err, apitypes.ErrInvalidLocation), "move its contents instead")
+			err := errhint.As(fmt.Errorf("%q has its own members, so it cannot be moved into or out of a shared folder",
+				entries[i].Name), apitypes.ErrInvalidLocation)
+			return nil, errhint.Add(err, "move its contents instead")
 		}
 		if !entries[i].Folder {
 			continue
