@@ -22,6 +22,8 @@ var rightNames = []string{"none", "read", "write", "manage"}
 // rights has the users with any access.
 type rights map[*user]right
 
+func (r rights) lacks(u *user) bool { return r[u] == noRight }
+
 // permissions evaluates an ACL for a user. An unmatched name could be anyone, so it denies to all and allows to none.
 func (d *directory) permissions(acl *source.ACL, u *user) source.Permissions {
 	return acl.Allowed(func(rule source.Rule) bool {

@@ -23,6 +23,8 @@ type user struct {
 
 func (u *user) address() string { return u.Addresses[0] }
 
+func (u *user) isStandIn() bool { return len(u.Addresses) == 0 }
+
 type group struct {
 	name  string
 	users []*user

@@ -38,7 +38,7 @@ const planVersion = "1"
 var (
 	rowTypes = []string{typeManager, typeHome, typeShared, typeInherit, typeRestricted, typeWithheld, typeSkip, typeName}
 	// The columns from "files" on are only for the reader.
-	planHeader = []string{"type", "source", "destination", "members", "quota", "files", "bytes", "notes"}
+	planHeader = []string{"type", "source", "destination", "members", "quota", "widen", "files", "bytes", "notes"}
 )
 
 const byteOrderMark = "\ufeff" // without it, Excel does not recognise UTF-8
@@ -53,6 +53,7 @@ type Row struct {
 	Destination string
 	Members     map[string]string // rights, by address or group name
 	Quota       string
+	Widen       bool // the operator accepts that the row gives more access than the source
 
 	Files int // that this row decides on
 	Bytes int64
@@ -72,20 +73,23 @@ func (p Plan) Write(w io.Writer) error {
 	if _, err := io.WriteString(w, byteOrderMark); err != nil {
 		return err
 	}
-	lines := [][]string{planHeader, {typeVersion, planVersion, "", "", "", "", "", ""}}
+	lines := [][]string{planHeader, {typeVersion, planVersion, "", "", "", "", "", "", ""}}
 	for _, row := range p {
 		var members []string
 		for _, name := range slices.Sorted(maps.Keys(row.Members)) {
 			members = append(members, escape(name, ",=")+"="+row.Members[name])
 		}
-		var files, bytes string
+		var widen, files, bytes string
+		if row.Widen {
+			widen = "yes"
+		}
 		if row.Files > 0 {
 			files = strconv.Itoa(row.Files)
 			bytes = strconv.FormatInt(row.Bytes, 10)
 		}
 		lines = append(lines, []string{
 			row.Type, escape(row.Source, ""), escape(row.Destination, ""), strings.Join(members, ", "), escape(row.Quota, ""),
-			files, bytes, csvtext.Cell(strings.ToValidUTF8(strings.Join(row.Notes, ". "), "?")),
+			widen, files, bytes, csvtext.Cell(strings.ToValidUTF8(strings.Join(row.Notes, ". "), "?")),
 		})
 	}
 	return csv.NewWriter(w).WriteAll(lines)
@@ -160,6 +164,10 @@ func ReadPlan(data []byte, encoding string) (plan Plan, err error) {
 
 		if len(cells) > len(columns) && strings.TrimSpace(strings.Join(cells[len(columns):], "")) != "" {
 			return nil, row.wrap(errors.New("it has more cells than the header; put quotes around a list of members"))
+		}
+		row.Widen = strings.EqualFold(cell("widen"), "yes")
+		if !row.Widen && cell("widen") != "" && !strings.EqualFold(cell("widen"), "no") {
+			return nil, row.wrap(fmt.Errorf(`the column "widen" must be "yes" or empty, not %q`, cell("widen")))
 		}
 		row.Members, err = parseMembers(cell("members"))
 		if err := cmp.Or(err, row.check()); err != nil {

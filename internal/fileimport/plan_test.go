@@ -17,7 +17,7 @@ import (
 var samplePlan = Plan{
 	{Type: typeManager, Source: "/srv", Destination: "/Withheld", Members: map[string]string{"it@example.org": "manage"}},
 	{Type: typeHome, Source: "/srv/jürgen", Destination: "j@example.org", Files: 2, Bytes: 10},
-	{Type: typeShared, Source: "/srv/Büro", Destination: "/2024", Quota: "20GiB", Members: map[string]string{
+	{Type: typeShared, Source: "/srv/Büro", Destination: "/2024", Quota: "20GiB", Widen: true, Members: map[string]string{
 		"=cmd|x": "read", "Sales, North": "write",
 	}},
 	{Type: typeWithheld, Source: "/srv/Büro/a;=1+1\n\xff 100%41 ", Notes: []string{"not matched: x;=1+1"}},
@@ -26,7 +26,7 @@ var samplePlan = Plan{
 
 func decisionsOf(plan Plan) (text string) {
 	for _, r := range plan {
-		text += fmt.Sprintf("%q %q %q %q %q\n", r.Type, r.Source, r.Destination, r.Members, r.Quota)
+		text += fmt.Sprintf("%q %q %q %q %q %t\n", r.Type, r.Source, r.Destination, r.Members, r.Quota, r.Widen)
 	}
 	return text
 }

@@ -96,7 +96,8 @@ func (p *planner) planFolder(ctx context.Context, e source.Entry, parent planned
 	folder.acl = e.ACL
 	folder.route = parent.route.through(e.ACL)
 	folder.depth++
-	if e.ACL != parent.acl {
+	isTopFolder := folder.depth == 2 && parent.drive == p.managerRow // the operator expects a row for each
+	if e.ACL != parent.acl || isTopFolder {
 		p.placeFolder(e, parent, &folder)
 	}
 
@@ -119,6 +120,8 @@ func (p *planner) planFolder(ctx context.Context, e source.Entry, parent planned
 				isStricter[entry.ACL] = folder.drive != p.managerRow && p.isStricter(entry, e.ACL, folder.baseline)
 			}
 			p.planFile(entry, folder, isStricter[entry.ACL])
+		} else {
+			p.planFile(entry, folder, false)
 		}
 	}
 	return nil
@@ -170,7 +173,7 @@ func (p *planner) placeFolder(e source.Entry, parent plannedFolder, folder *plan
 	case len(folder.rights) == 0:
 		row.Type = typeWithheld
 		folder.drive = p.managerRow
-		row.note("no members were found; this row does not apply to subfolders with a row of their own")
+		row.note("no user of Valise has access; subfolders with a row of their own are not affected")
 	case owner != nil:
 		row.Type = typeHome
 		row.Destination = owner.address()
@@ -189,13 +192,16 @@ func (p *planner) placeFolder(e source.Entry, parent plannedFolder, folder *plan
 		inherited = parent.rights
 	default:
 		row.Type = typeRestricted
+		if len(folder.rights) == len(parent.rights) && !slices.ContainsFunc(slices.Collect(maps.Keys(parent.rights)), folder.rights.lacks) {
+			row.note("all members of the folder above can read it, but not all can edit it")
+		}
 	}
 
 	if row.Type != typeWithheld && row.Type != typeHome {
 		p.chooseMembers(row, *folder, inherited)
 	}
 	if len(blocked) > 0 {
-		row.note("left out because they cannot pass the folders above: %s", listUsers(blocked))
+		row.note("no access, because they cannot open a folder above it: %s", listUsers(blocked))
 	}
 	p.noteUnmapped(row, e.ACL)
 }
@@ -298,7 +304,8 @@ func (p *planner) noteUnmapped(row *Row, acl *source.ACL) {
 	}
 	var names []string
 	for _, rule := range slices.Concat(acl.Rules, acl.Limit) {
-		matters := rule.Deny || rule.Permissions&source.Read != 0
+		isOwnersGroup := rule.Group && rule.Name == acl.Owner.Name // most Linux systems create one for each user
+		matters := rule.Deny || rule.Permissions&source.Read != 0 && !isOwnersGroup
 		if matters && p.match(rule.Principal) == (match{}) && !slices.Contains(names, rule.String()) {
 			names = append(names, rule.String())
 		}

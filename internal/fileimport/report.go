@@ -34,6 +34,9 @@ func (r *report) add(j job, result importtypes.Result) {
 	defer r.mu.Unlock()
 
 	var drive, newName, size string
+	if result.Status == importtypes.Conflict { // the file is not where this run would put it
+		j.drive = nil
+	}
 	if j.drive != nil {
 		drive = j.drive.Destination
 	}

@@ -59,7 +59,7 @@ func (im Import) run(ctx context.Context, plan Plan, report *report, isDryRun bo
 	if err == nil {
 		for _, row := range plan {
 			if w.rows[row.Source] == row {
-				w.warn(row, "was not found, or is inside a skipped folder")
+				w.warn(row, "was not found, or is inside a folder that is not imported")
 			}
 		}
 	}
@@ -84,12 +84,20 @@ type walker struct {
 
 // load checks the rows of a plan against the directory and the root of the source.
 func (w *walker) load(plan Plan, root string) error {
+	destinations := map[string]int{}
 	for _, row := range plan {
 		if row.Type == typeName {
 			continue
 		}
 		if err := w.checkRow(row, root); err != nil {
 			return row.wrap(err)
+		}
+		if row.Type == typeShared || row.Type == typeManager {
+			name := filename.Fold(strings.TrimPrefix(row.Destination, "/"))
+			if first, isTaken := destinations[name]; isTaken {
+				return row.wrap(fmt.Errorf("line %d already has the destination %q, and folders are not merged", first, row.Destination))
+			}
+			destinations[name] = row.line
 		}
 		if row.Type == typeManager {
 			w.managerRow = row
@@ -126,7 +134,7 @@ func (w *walker) checkRow(row *Row, root string) error {
 		}
 	} else if row.Destination != "" {
 		if err := filename.Check(strings.TrimPrefix(row.Destination, "/")); err != nil {
-			return err
+			return errhint.Add(err, "a shared folder is at the top level, so write one name, such as /Sales")
 		}
 	}
 	_, err := w.quotaOf(row)
@@ -148,6 +156,20 @@ type folder struct {
 	members   rights // according to the plan
 	baseline  rights // an entry that gives anyone less is withheld
 	mirrorKey importtypes.Key
+
+	omission importtypes.Result // of its files, if drive is nil
+}
+
+var skippedByPlan = importtypes.Result{Status: importtypes.Skipped, Detail: "the plan skips it"}
+
+// refuse warns of a row that widens access without saying so, and returns the outcome of its files.
+func (w *walker) refuse(row *Row, users []*user) importtypes.Result {
+	problem := "gives more access than the source"
+	if len(users) > 0 {
+		problem += " to " + listUsers(users)
+	}
+	w.warn(row, `%s, so it is not imported; change the row, or write "yes" in the column "widen"`, problem)
+	return importtypes.Result{Status: importtypes.Failed, Detail: fmt.Sprintf("line %d of the plan %s", row.line, problem)}
 }
 
 // takeRow returns the row of an entry, and marks it as visited.
@@ -198,6 +220,7 @@ func (w *walker) visitFolder(ctx context.Context, e source.Entry, parent *folder
 func (w *walker) place(f *folder) {
 	parent := f.parent
 	if parent.drive == nil { // its files are still listed in the report
+		f.omission = parent.omission
 		return
 	}
 	row := w.takeRow(f.Entry)
@@ -206,6 +229,7 @@ func (w *walker) place(f *folder) {
 		kind = row.Type
 	} else if w.isStricter(f.Entry, parent.ACL, parent.baseline) {
 		kind = typeWithheld
+		w.warnings = append(w.warnings, f.Path+" has no row and is stricter than its folder, so it is withheld")
 	}
 	isNested := kind == typeRestricted || kind == typeInherit && row != nil && len(row.Members) > 0
 	if isNested && parent.drive.Type != typeShared {
@@ -213,6 +237,7 @@ func (w *walker) place(f *folder) {
 		kind = typeWithheld
 	}
 	if kind == typeSkip {
+		f.omission = skippedByPlan
 		return
 	}
 	if kind == typeWithheld || kind == typeInherit && parent.drive == w.managerRow {
@@ -241,7 +266,13 @@ func (w *walker) place(f *folder) {
 		kind = "more members"
 	}
 	if row != nil {
-		w.setBaseline(f, row)
+		if users, widens := w.widens(f, row); widens && !row.Widen {
+			f.drive = nil
+			f.omission = w.refuse(row, users)
+			w.report.add(job{Entry: f.Entry}, f.omission)
+			return
+		}
+		w.setBaseline(f)
 	}
 
 	// A folder that gets another type or parent is a new one, so that new files never go into a more open predecessor.
@@ -283,20 +314,35 @@ func (w *walker) rightsOf(row *Row, inherited rights) rights {
 	return members
 }
 
-// setBaseline sets the rights that the entries below a row must give, and warns if the row widens access.
-func (w *walker) setBaseline(f *folder, row *Row) {
-	f.baseline = rights{}
-	var widened []*user
-	for u, planned := range f.members {
-		f.baseline[u] = min(planned, w.folderRight(f.ACL, u))
-		if f.baseline[u] < planned || !w.canPass(f.parent.route, u) {
-			widened = append(widened, u)
+// widens reports whether a folder's row gives more access than the source, and to whom, as far as that is known. Inherited
+// members count only if the folder is stricter than the one above, whose row has already been checked.
+func (w *walker) widens(f *folder, row *Row) (users []*user, widens bool) {
+	planned := f.members
+	if row.Type == typeInherit {
+		planned = w.rightsOf(row, f.parent.baseline)
+	}
+	for u, level := range planned {
+		isReachable := w.canPass(f.parent.route, u) || row.Type == typeInherit && f.parent.members[u] > noRight
+		if level == noRight || w.folderRight(f.ACL, u) >= level && (isReachable || u.isStandIn()) {
+			continue
+		}
+		widens = true
+		if !u.isStandIn() {
+			users = append(users, u)
 		}
 	}
-	if len(widened) > 0 {
-		w.warn(row, "gives more access than the source to %s", listUsers(widened))
+	return users, widens
+}
+
+// setBaseline sets the rights that the entries below a row must give.
+func (w *walker) setBaseline(f *folder) {
+	f.baseline = rights{}
+	isWider := len(f.members) == 0
+	for u, planned := range f.members {
+		f.baseline[u] = min(planned, w.folderRight(f.ACL, u))
+		isWider = isWider || f.baseline[u] < planned || !w.canPass(f.parent.route, u)
 	}
-	if len(widened) == 0 && len(f.members) > 0 {
+	if !isWider {
 		return
 	}
 
@@ -325,12 +371,20 @@ func (w *walker) mirror(f *folder) importtypes.Key {
 
 func (w *walker) visitFile(e source.Entry, f *folder, isWithheld bool) {
 	row := w.takeRow(e)
-	if f.drive == nil || row != nil && row.Type == typeSkip {
-		w.report.add(job{Entry: e}, importtypes.Result{Status: importtypes.Skipped, Detail: "the plan skips it"})
+	if f.drive == nil {
+		w.report.add(job{Entry: e}, f.omission)
+		return
+	}
+	if row != nil && row.Type == typeSkip {
+		w.report.add(job{Entry: e}, skippedByPlan)
 		return
 	}
 	if !e.Mode().IsRegular() {
 		w.report.add(job{Entry: e}, importtypes.Result{Status: importtypes.Skipped, Detail: "a link or a special file"})
+		return
+	}
+	if row != nil && row.Type == typeInherit && isWithheld && !row.Widen {
+		w.report.add(job{Entry: e}, w.refuse(row, nil))
 		return
 	}
 	if row != nil {

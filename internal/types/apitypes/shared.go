@@ -72,8 +72,8 @@ type FolderMembers struct {
 	Members []FolderMember `json:"members"`
 	// Remaining, in the response to a change, is the member's access that exceeds the right that was set.
 	Remaining []RemainingAccess `json:"remaining,omitempty"`
-	// RemainingFiles, after a user was removed from a folder, has the paths of its files and subfolders that are still shared
-	// with them. Those of subfolders end in a slash.
+	// RemainingFiles, after a member was removed from a folder, has the paths of its files and subfolders that are still
+	// shared with them. Those of subfolders end in a slash.
 	RemainingFiles []string `json:"remaining_files,omitempty"`
 
 	Nested     bool           `json:"nested,omitempty"`     // the folder is inside another shared folder

@@ -43,7 +43,8 @@ users' drives and into shared folders. The source is never changed.
    which members. Nobody gets more access than in the source. Whatever cannot be
    mapped is withheld: it goes to a shared folder that only the manager can open.
 2. Edit the plan in a spreadsheet. Without --manager and --apply, the command checks
-   it against the source and the quotas.
+   it against the source and the quotas. A row that gives someone more access than
+   the source is refused, unless its column "widen" says "yes".
 3. With --apply, it copies the files with their authors and modification times, and
    lists every file in a report beside the plan.
 
@@ -182,8 +183,8 @@ func (c *importCall) writePlan(ctx context.Context, name string) (err error) {
 
 	summary := plan.Summary()
 	summary.Warnings = warnings
-	return c.printSummary(summary, fmt.Sprintf("Wrote %s for %s, of which %d are withheld.\n"+
-		"Review it, and then run this command with --apply instead of --manager.",
+	return c.printSummary(summary, fmt.Sprintf("Wrote %s for %s; %d withheld.\n"+
+		"Review it, and check it by running this command without --manager. Then add --apply.",
 		name, formatFiles(summary.Files, summary.Bytes), summary.Withheld))
 }
 
@@ -193,9 +194,14 @@ func (c *importCall) checkPlan(ctx context.Context, plan fileimport.Plan) error 
 	if err != nil {
 		return err
 	}
-	return c.printSummary(summary, fmt.Sprintf("The plan covers %s, of which %d are withheld and %d skipped.\n"+
+	refused := summary.Outcomes[importtypes.Failed]
+	err = c.printSummary(summary, fmt.Sprintf("The plan covers %s: %d withheld, %d skipped, %d refused.\n"+
 		"Nothing was copied. Add --apply to copy them.",
-		formatFiles(summary.Files, summary.Bytes), summary.Withheld, summary.Outcomes[importtypes.Skipped]))
+		formatFiles(summary.Files, summary.Bytes), summary.Withheld, summary.Outcomes[importtypes.Skipped], refused))
+	if refused+summary.FolderProblems > 0 {
+		return errhint.Add(errors.New("the plan would not import everything"), "see the warnings")
+	}
+	return err
 }
 
 func (c *importCall) applyPlan(ctx context.Context, plan fileimport.Plan, reportFile string) error {
@@ -224,7 +230,7 @@ func (c *importCall) applyPlan(ctx context.Context, plan fileimport.Plan, report
 	if files := count[importtypes.Conflict] + count[importtypes.Failed]; files+summary.FolderProblems > 0 {
 		return errhint.Add(
 			fmt.Errorf("%s and %s were not imported", output.Plural(files, "file"), output.Plural(summary.FolderProblems, "folder")),
-			"the report has the reasons. Repeat the command after a failure; copy a file in conflict by hand")
+			"the report has the reasons. Run the command again to retry failed files, and copy conflicting files by hand")
 	}
 	return err
 }

@@ -100,6 +100,9 @@ valise folder share --restrict=false Projects/Salaries`,
 		if c.JSON {
 			return c.PrintJSON(shared)
 		}
+		if r.Restricted != nil && *r.Restricted {
+			c.Noticef(`Only its own members can open it. "valise folder members" lists them.`)
+		}
 		_, err = fmt.Fprintln(c.Stdout, shared.Path+"/")
 		return err
 	},
@@ -178,7 +181,7 @@ valise folder members Projects carl@example.org none`,
 		}
 		c.warn(warnings)
 		if change != nil && !removing {
-			c.warnOfOutsiders(ctx, client, api.FolderMember{Address: c.Flags.Arg(1)})
+			c.warnOfOutsiders(ctx, client, api.FolderMember{Address: c.Flags.Arg(1), May: c.Flags.Arg(2)})
 		}
 		// Remaining describes access that the member still has despite the change, such as through a group.
 		c.WarnOfRemainingAccess(resp.Remaining)
@@ -194,7 +197,7 @@ valise folder members Projects carl@example.org none`,
 			if strings.HasSuffix(path, "/") {
 				command = "valise folder members"
 			}
-			fmt.Fprintf(c.Stderr, "warning: %q is still shared with this user; see %q\n", folder.Path+"/"+path, command)
+			fmt.Fprintf(c.Stderr, "warning: %q is still shared with this member; see %q\n", folder.Path+"/"+path, command)
 		}
 		if removing {
 			fmt.Fprintln(c.Stderr,

@@ -19,8 +19,12 @@ func (c *call) warnOfOutsiders(ctx context.Context, client *driveapi.Client, mem
 			return
 		}
 		if found.Outsider != nil && *found.Outsider {
+			option := "--allow-upload"
+			if m.May == "read" {
+				option = "--verify-email"
+			}
 			c.warn([]string{fmt.Sprintf(`%s is outside your organisation, and gets no access without an account; `+
-				`for a link, run "valise link --to %[1]s --verify-email drive:FOLDER"`, m.Address)})
+				`to create a link instead, run "valise link --to %[1]s %s" with the folder's path`, m.Address, option)})
 		}
 	}
 }

@@ -26,6 +26,7 @@ func editor(e nodetest.Employee) api.FolderMember {
 
 func wantPath(e nodetest.Employee, id, want string) {
 	e.T.Helper()
+	nodetest.ListTree(e.T, e.Client, api.DriveTop, "") // a folder's place is corrected when the drive is listed
 	entry, _ := e.Stat(e.T.Context(), id, "")
 	nodetest.WantEqual(e.T, "the path for "+e.Address, entry.Path, want)
 }

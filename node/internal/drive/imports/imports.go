@@ -138,7 +138,7 @@ var (
 	errDeleted       = refusal{importtypes.Conflict, "changed in the source, but deleted in Valise or moved to another drive"}
 	errEdited        = refusal{importtypes.Conflict, "changed both in the source and in Valise"}
 	errFolderDeleted = refusal{importtypes.Conflict, "new, but its folder was deleted in Valise or moved to another drive"}
-	errElsewhere     = refusal{importtypes.Conflict, "already imported to another place; check who can open it there"}
+	errElsewhere     = refusal{importtypes.Conflict, "an earlier run put it in another folder, where it stays; check who can open it"}
 )
 
 func resultOf(err error) importtypes.Result {

@@ -398,6 +398,13 @@ func TestRemovingAMemberNamesWhatTheyKeepInSubfolders(t *testing.T) {
 	nodetest.SetMember(t, d.ann.Client, d.hr, d.bob.Address, "read")
 	shown, _ := nodetest.TrySetMember(t, d.ann.Client, d.hr, d.bob.Address, "none")
 	nodetest.WantEqual(t, "for its manager", fmt.Sprint(shown.RemainingFiles), "[2026/Salaries/ 2026/Salaries/pay.txt]")
+
+	must.Value[api.GroupStatus](t)(d.ann.Node.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "Payroll", Add: []string{d.bob.Address}}))
+	for _, folder := range []string{d.hr, d.salaries} {
+		nodetest.SetMember(t, d.ann.Client, folder, "Payroll", "read")
+	}
+	shown, _ = nodetest.TrySetMember(t, d.ann.Client, d.hr, "payroll", "none")
+	nodetest.WantEqual(t, "for a group", fmt.Sprint(shown.RemainingFiles), "[2026/Salaries/]")
 }
 
 func TestCopyingARestrictedSubfolderWarnsOfNewReaders(t *testing.T) {

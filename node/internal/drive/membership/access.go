@@ -169,14 +169,21 @@ func groupOnlyAccessError(tx authz.Reader, folder, account authz.AccountID, addr
 		"a manager can remove the group from the folder, or an operator can remove the user from the group")
 }
 
-// stillShared returns the paths of up to memberSyncBatch files and subfolders of a shared folder that an account is a member of.
-// It omits those that the view does not show. The path of a subfolder ends in a slash.
-func stillShared(v driveview.View, folder, account authz.AccountID) (paths []string, err error) {
+// stillShared returns the paths of up to memberSyncBatch files and subfolders of a shared folder that a user is a member of, or of
+// the subfolders that have a group. It omits those that the view does not show. The path of a subfolder ends in a slash.
+func stillShared(v driveview.View, folder authz.AccountID, member drivetree.Invitation) (paths []string, err error) {
 	var ids []authz.FileID
-	for id := range drivetree.FilesSharedWith(v.Tx, account, "") {
-		ids = append(ids, id)
+	var drives []authz.AccountID
+	if isGroup(member) {
+		drives = drivetree.FoldersOfGroup(v.Tx, string(member.Address))
+	} else {
+		account := driveview.AccountAt(v.Tx, member.Address)
+		drives = drivetree.SharedWith(v.Tx, account)
+		for id := range drivetree.FilesSharedWith(v.Tx, account, "") {
+			ids = append(ids, id)
+		}
 	}
-	for _, drive := range drivetree.SharedWith(v.Tx, account) {
+	for _, drive := range drives {
 		ids = append(ids, drivetree.SharedTop(drive))
 	}
 	v.Scope = drivetree.SharedTop(folder) // from here on, v finds only entries inside the folder, with paths that start there

@@ -97,7 +97,7 @@ func (s *Members) ChangeFolderMember(
 		}
 		result.Remaining, err = remainingAccess(tx, id, member, caller.Account)
 		if err == nil && member.Right == driveview.NoRight && drivetree.RightOf(tx, caller.Account, id) != driveview.NoRight {
-			result.RemainingFiles, err = stillShared(driveview.Of(tx, caller), id, driveview.AccountAt(tx, member.Address))
+			result.RemainingFiles, err = stillShared(driveview.Of(tx, caller), id, member)
 		}
 		return err
 	})

@@ -139,7 +139,7 @@ func (s *screen) choose(state string, entry int) {
 	// Each of the two separators is about a quarter of an entry high.
 	position := float64(entry) + 0.5 + 0.25*float64(min(entry, 1)+entry/menuQuit)
 	xdotool("mousemove", column, top+int(position/(menuQuit+1.5)*float64(bottom-top)), "sleep", 0.5) // GTK ignores an earlier click
-	if entry == menuRecent { // the submenu opens to the left
+	if entry == menuRecent {                                                                         // the submenu opens to the left
 		xdotool("click", 1, "sleep", 1, "mousemove_relative", "--", -160, 0, "sleep", 0.5)
 		state = "recent"
 	}

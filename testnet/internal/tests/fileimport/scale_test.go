@@ -53,8 +53,8 @@ func newMigration(t testing.TB, source string) migration {
 	client := cluster.DriveClient(t, t.Context(), cluster.AddUser(t, t.Context(), "you@example.org"))
 	m := migration{cluster, client, source, filepath.Join(t.TempDir(), "plan.csv")}
 	must.OK(t, os.Chmod(source, 0o755))
-	plan := fmt.Sprintf("type,source,destination,members\n"+
-		"manager,%[1]s,/Withheld,you@example.org=manage\nshared,%[1]s,/Data,you@example.org=manage\n", source)
+	plan := fmt.Sprintf("type,source,destination,members,widen\n"+
+		"manager,%[1]s,/Withheld,you@example.org=manage\nshared,%[1]s,/Data,you@example.org=manage,yes\n", source)
 	must.OK(t, os.WriteFile(m.plan, []byte(plan), 0o600))
 	return m
 }

@@ -269,6 +269,32 @@ func TestSecondImportFollowsStricterPermissions(t *testing.T) {
 	f.wantFiles(f.ann, "HR/a: 1", "HR/Team/b: 1", "HR/Team (2)/e: secret")
 }
 
+func TestSecondImportRefusesARowWhoseSourceWasLocked(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/a", "HR/Salaries/b")
+	f.acls["HR/Salaries"] = editableBy("ann", "@hr", "boss")
+	f.acls["HR"] = editableBy("ann", "@hr")
+	f.propose()
+	f.wantWarning([]string{f.plan}, "inherit,ROOT/HR/Salaries,")
+	f.apply()
+
+	f.acls["HR/Salaries"] = editableBy("ann")
+	f.write("HR/Salaries/b", "secret")
+	f.write("HR/Salaries/c", "secret")
+	summary := f.apply("unchanged HR/a", "failed HR/Salaries/b", "failed HR/Salaries/c")
+	f.wantWarning(summary.Warnings, "Salaries gives more access than the source to bob@example.org")
+	f.wantFiles(f.bob, "HR/a: 1", "HR/Salaries/b: 1")
+}
+
+func TestPlanWithARepeatedDestinationIsRejected(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/a", "Public/b")
+	f.propose("withheld,ROOT/Public,,", "shared,ROOT/Public,/hr,hr=read")
+	if _, err := f.job().Check(t.Context(), f.readPlan()); err == nil || !strings.Contains(err.Error(), "already has the destination") {
+		t.Errorf("got %v\n%s", err, f.plan)
+	}
+}
+
 func TestEditedPlan(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nodetest.New(t), "ann/a", "HR/b", "HR/Salaries/c", "HR/secret", "Lab/d", "Lab/private", "tmp/e")
@@ -279,14 +305,18 @@ func TestEditedPlan(t *testing.T) {
 		"ROOT/ann,ann@example.org", "ROOT/ann,ann@example.org/Old",
 		"restricted,ROOT/HR/Salaries,,ann@example.org=manage", "skip,ROOT/missing,,",
 		"withheld,ROOT/HR/secret", "inherit,ROOT/HR/secret",
+		"withheld,ROOT/tmp", "skip,ROOT/tmp",
 		"withheld,ROOT/Lab,,", "shared,ROOT/Lab,/Lab,bob@example.org=write")
-	f.plan += "skip,ROOT/tmp\n"
 
 	checked := must.Value[fileimport.Summary](t)(f.job().Check(t.Context(), f.readPlan()))
 	f.wantWarning(checked.Warnings, "Lab gives more access than the source to bob@example.org")
+	f.wantWarning(checked.Warnings, "HR/secret gives more access than the source")
 	f.wantWarning(checked.Warnings, "missing was not found")
 	f.wantFiles(f.ann)
 
+	f.apply("copied ann/a", "copied HR/b", "copied HR/Salaries/c", "failed HR/secret", "failed Lab/d", "failed Lab/private", "skipped tmp/e")
+	f.wantFiles(f.bob, "HR/b: 1")
+	f.plan = strings.NewReplacer("HR/secret,,,,", "HR/secret,,,,yes", "=write,,,", "=write,,Yes,").Replace(f.plan)
 	f.apply()
 	f.wantFiles(f.ann, "Old/a: 1", "HR/b: 1", "HR/secret: 1")
 	f.wantFiles(f.bob, "HR/b: 1", "HR/secret: 1", "Lab/d: 1")
