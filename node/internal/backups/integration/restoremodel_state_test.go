@@ -35,6 +35,7 @@ type modelState struct {
 	mayRead  map[driveAccess]bool
 
 	mayManage   map[driveAccess]bool
+	isOwnMember map[driveAccess]bool // and not only a member of a folder above
 	nested      map[authz.AccountID]drivetree.SharedFolder
 	aboveNested map[authz.FileID]bool // the folders that contain a nested one
 
@@ -109,6 +110,7 @@ func (m *model) readTree(n *nodetest.Node) *modelState {
 			mayRead:  map[driveAccess]bool{},
 
 			mayManage:   map[driveAccess]bool{},
+			isOwnMember: map[driveAccess]bool{},
 			nested:      map[authz.AccountID]drivetree.SharedFolder{},
 			aboveNested: map[authz.FileID]bool{},
 
@@ -176,6 +178,7 @@ func (m *model) readDrives(tx *replication.Tx, s *modelState) (abandoned map[aut
 			s.mayRead[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) > 0
 			if _, err := drivetree.MemberOf(tx, id, u.id); err == nil {
 				memberships[u.id]++
+				s.isOwnMember[driveAccess{u.id, id}] = true
 			}
 			s.mayManage[driveAccess{u.id, id}] = drivetree.RightOf(tx, u.id, id) == drivetree.Manage
 		}

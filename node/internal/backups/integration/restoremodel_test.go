@@ -147,6 +147,8 @@ type model struct {
 	servedEarlier map[readAccess]bool  // everything that links served before the backup
 	current       *modelState
 	atBackup      *modelState // nil before the backup
+
+	wasInterrupted bool // the replay that is being checked
 }
 
 func newModel(t *testing.T, operations []modelOperation, seed uint64) *model {
@@ -363,6 +365,8 @@ func (m *model) checkInterruptedReplay(revocations []byte, end *modelState) {
 	if err != nil {
 		m.history = append(m.history, fmt.Sprint("interrupted: ", err))
 		m.openLinks(m.T.Context(), restored, revocations, "replay after an interruption")
+		m.wasInterrupted = true
+		defer func() { m.wasInterrupted = false }()
 	}
 	m.check("journal file", restored, end)
 	restored.Close()

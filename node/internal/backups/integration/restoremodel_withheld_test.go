@@ -46,9 +46,11 @@ func (m *model) mayBeWithheld(user, folder authz.AccountID, got, end *modelState
 			return slices.Contains(drivetree.Enclosing(tx, e.Drive), shared)
 		}
 		for _, source := range slices.Insert(drivetree.InheritedFrom(tx, folder), 0, folder) {
-			gainsOlder := slices.ContainsFunc(older, func(e modelEntry) bool {
-				return isIn(e, source) && !m.atBackup.mayRead[driveAccess{user, source}]
-			})
+			hadAccess := m.atBackup.mayRead[driveAccess{user, source}]
+			if m.wasInterrupted { // the first attempt may have moved the folder away from the members that it inherited
+				hadAccess = m.atBackup.isOwnMember[driveAccess{user, source}]
+			}
+			gainsOlder := !hadAccess && slices.ContainsFunc(older, func(e modelEntry) bool { return isIn(e, source) })
 			for _, g := range must.Value[[]drivetree.Grantee](m.T)(drivetree.Grantees(tx, source)) {
 				leadsToOlder := gainsOlder
 				if g.Group {
