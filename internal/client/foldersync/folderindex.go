@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/internal/client/localfs"
+	"github.com/valise-mail/valise/internal/client/placeholder"
 )
 
 // minIndexSize is the number of missing entries from which a folder gets an index. Creating fewer takes only a few
@@ -22,7 +23,8 @@ type IndexEntry struct {
 	Name     string
 	Mode     fs.FileMode
 	Size     int64
-	Modified int64 // Unix nanoseconds
+	Modified int64               // Unix nanoseconds
+	Version  placeholder.Version // of a file
 }
 
 // Find returns the entry with a name.
@@ -81,5 +83,6 @@ func (e *engine) indexEntry(item syncItem) IndexEntry {
 	}
 	entry.Mode = withExecutable(0o666&^e.Umask, item.Drive.Executable)
 	entry.Size = item.On[remote].Size
+	entry.Version = remoteVersion(item)
 	return entry
 }

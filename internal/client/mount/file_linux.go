@@ -42,8 +42,12 @@ func (n *node) newHandle(fd int, writable bool) *handle {
 	return &handle{node: n, file: os.NewFile(uintptr(fd), ""), fd: fd, writable: writable}
 }
 
-// Open opens the backing file. It downloads nothing.
+// Open opens the backing file. It downloads nothing. A reader does not wait for a backing file that is still to be created.
 func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, unix.Errno) {
+	if flags&(unix.O_ACCMODE|unix.O_TRUNC) == unix.O_RDONLY && n.isOnlyIndexed() {
+		n.earlyReaders.Add(1)
+		return &indexedHandle{early: handle{node: n}}, openFlags, 0
+	}
 	if errno := n.awaitBacking(ctx); errno != 0 {
 		return nil, 0, errno
 	}
@@ -137,8 +141,12 @@ func (h *handle) Read(ctx context.Context, dest []byte, offset int64) (fuse.Read
 	if v == nil {
 		return fuse.ReadResultFd(uintptr(h.fd), offset, len(dest)), 0
 	}
+	return h.readVersion(ctx, *v, dest, offset)
+}
+
+func (h *handle) readVersion(ctx context.Context, v placeholder.Version, dest []byte, offset int64) (fuse.ReadResult, unix.Errno) {
 	dest = dest[:max(0, min(int64(len(dest)), v.Size-offset))]
-	return fuse.ReadResultData(dest), errnoOf(h.readCache(ctx, *v, dest, offset))
+	return fuse.ReadResultData(dest), errnoOf(h.readCache(ctx, v, dest, offset))
 }
 
 // readCache reads a placeholder's content, downloading it if necessary. A failed download becomes EIO.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path"
+	"sync"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
@@ -15,7 +16,7 @@ import (
 )
 
 // During the first listing, a large folder is listed from the sync engine's index while its placeholders are still
-// being created. The node of an indexed entry has no backing file at first, and can only report its attributes. It
+// being created. The node of an indexed entry has no backing file at first, and can only be read. It
 // adopts that file later, and keeps its inode number, because programs such as cp fail if that changes between a stat
 // and an open.
 
@@ -107,6 +108,54 @@ func (fsys *fileSystem) adopterOf(inode uint64) *node {
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
 	return fsys.adopters[inode]
+}
+
+// An indexedHandle is a file that was opened for reading before it had a backing file. It reads the version in the index, until
+// another process has opened the backing file, and may have changed it.
+type indexedHandle struct {
+	early handle // has no file
+
+	mu      sync.Mutex
+	backing *handle
+}
+
+// backingHandle returns nil while there is no backing file, or if the sync engine has replaced it.
+func (h *indexedHandle) backingHandle() *handle {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if n := h.early.node; h.backing == nil && n.backingID.Load() != nil {
+		if opened, errno := n.openHandle(unix.O_RDONLY); errno == 0 {
+			h.backing = opened
+		}
+	}
+	return h.backing
+}
+
+// Read implements fs.FileReader.
+func (h *indexedHandle) Read(ctx context.Context, dest []byte, offset int64) (fuse.ReadResult, unix.Errno) {
+	if backing := h.backingHandle(); backing != nil {
+		return backing.Read(ctx, dest, offset)
+	}
+	return h.early.readVersion(ctx, h.early.node.indexed.Version, dest, offset)
+}
+
+// Fsync has nothing to flush, unless the backing file is open.
+func (h *indexedHandle) Fsync(ctx context.Context, flags uint32) unix.Errno {
+	if backing := h.backingHandle(); backing != nil {
+		return backing.Fsync(ctx, flags)
+	}
+	return 0
+}
+
+// Release implements fs.FileReleaser.
+func (h *indexedHandle) Release(ctx context.Context) unix.Errno {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.early.node.earlyReaders.Add(-1)
+	if h.backing == nil {
+		return 0
+	}
+	return h.backing.Release(ctx)
 }
 
 // An indexListing is an open folder that was incomplete when it was opened.

@@ -34,6 +34,8 @@ type node struct {
 	indexed    *indexedEntry                    // set if the node was looked up in an index
 	firstTimes *firstTimes                      // set if it was looked up before the first listing had finished it
 
+	earlyReaders atomic.Int32 // the open indexedHandles
+
 	hydrateMu   sync.Mutex                          // held while a placeholder is filled with its content
 	placeholder atomic.Pointer[placeholder.Version] // set while an open file is a placeholder
 	// deleted is an O_PATH descriptor, held from the removal of the last name until the kernel forgets the node. It is
@@ -244,11 +246,16 @@ func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) un
 		out.Attr = n.indexed.attr()
 		return 0
 	}
-	return withPinned(n.pinOpen, func(fd int) error {
+	errno := withPinned(n.pinOpen, func(fd int) error {
 		_, err := statx(fd, "", &out.Attr)
 		n.hideFirstListing(&out.Attr)
 		return err
 	})
+	if errno == unix.ESTALE && n.earlyReaders.Load() > 0 { // they keep the version that they have opened
+		out.Attr = n.indexed.attr()
+		return 0
+	}
+	return errno
 }
 
 // Setattr changes the size, mode, owner and times, as far as they are set in the request.

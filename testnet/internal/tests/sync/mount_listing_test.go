@@ -5,6 +5,7 @@ package sync
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -163,11 +164,34 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 		c.syncsTo("a=1 d/ d/g=2 d/new=6 e/ e/f=4 empty/ last/ last/z=5")
 	},
 
+	"a reader does not wait for the placeholders": func(t *testing.T, c *syncClient) {
+		c.startOfflineWithIndex()
+		var files []*os.File
+		for _, name := range []string{"b", "c"} {
+			file := must.Value[*os.File](t)(os.Open(c.dir + "/d/" + name))
+			defer file.Close()
+			files = append(files, file)
+		}
+		c.apply("put d/c longer")
+		c.Restore()
+		c.waitInSync()
+		c.sh("echo 6 >d/b")
+
+		// The first sees a local write, and the second keeps its version although the drive has replaced it.
+		for i, want := range []string{"6", "3"} {
+			must.OK(t, unix.Fadvise(int(files[i].Fd()), 0, 0, unix.FADV_DONTNEED))
+			if got, err := io.ReadAll(files[i]); err != nil || strings.TrimSpace(string(got)) != want {
+				t.Errorf("%s: got %q, %v; want %q", files[i].Name(), got, err, want)
+			}
+		}
+	},
+
 	"an indexed file changes before it is created": func(t *testing.T, c *syncClient) {
 		c.startOfflineWithIndex()
 		c.sh("ls -l d")
 		c.apply("put d/b longer; rm d/c")
 		c.Restore()
+		c.waitInSync()
 		c.expectOutput("cat d/b; cat d/c 2>/dev/null || echo ' gone'; ls d", "longer gone b e")
 	},
 
