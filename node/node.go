@@ -326,6 +326,7 @@ func (n *Node) wireDrives(c Config) {
 		Backups: backups.MayContain,
 	}
 	n.folders.Feed.PlaceFolders = n.folders.Members.PlaceFolders
+	resumable.WakeMembers = n.folders.Feed.Wake
 	resumable.DestinationOf = n.folders.DestinationOf
 }
 

@@ -40,7 +40,7 @@ type Incoming struct {
 	Partition int   // selects the nodes that store the pieces; negative before the first piece
 	Changed   time.Time
 
-	// Followable means that the uploader may read the pieces: each was sent in full, to a node without a virus scanner.
+	// Followable means that the pieces may be read: each was sent in full, to a node without a virus scanner.
 	Followable bool
 	Followed   bool // another device is reading the pieces, so they are kept short
 

@@ -22,7 +22,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 )
 
-// This file downloads a large file while another device of the account is still uploading it. The trees know nothing of
+// This file downloads a large file while another device is still uploading it. The trees know nothing of
 // that. Once the change feed has reported the file, its ordinary download takes over the bytes that match its chunks.
 
 const (

@@ -62,7 +62,8 @@ func UploadIDs(uploads []RunningUpload) string {
 	return strings.Join(ids, " ")
 }
 
-// An UploadFollower is a drive service that serves the content of running uploads to the uploader's account.
+// An UploadFollower is a drive service that serves the content of running uploads to the uploader's account,
+// and to the members of their destination.
 type UploadFollower interface {
 	// FollowUpload calls begin once it has accepted the request. It then writes the upload's content from the start, as
 	// it arrives, and calls flush whenever it waits. It returns nil when the upload has ended, or has been idle for a

@@ -31,7 +31,7 @@ type Feed struct {
 	cacheExpiring atomic.Bool
 }
 
-// RunningUploads are announced with the changes, so that a user's other devices can follow them.
+// RunningUploads are announced with the changes, so that other devices can follow them.
 type RunningUploads interface {
 	Followable(tx authz.Reader, caller authtypes.Caller) ([]apitypes.RunningUpload, error)
 	// Subscribe returns a channel that receives a value when one of the account's uploads may have changed.
@@ -42,4 +42,10 @@ type RunningUploads interface {
 func (f *Feed) Run(ctx context.Context) error {
 	err := f.notifier.Watch(ctx, f.Cluster.Ledger, drivetree.ChangePrefix(), drivetree.ChangedDrive)
 	return cluster.WatchEnded(ctx, err)
+}
+
+// Wake makes the requests that wait for a drive look at the running uploads again.
+func (f *Feed) Wake(drive authz.AccountID) {
+	f.cache.Store(nil) // its lists of uploads also depend on state outside the ledger
+	f.notifier.Notify(drive)
 }

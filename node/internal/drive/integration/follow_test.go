@@ -101,7 +101,7 @@ func TestAnotherDeviceFollowsAnUpload(t *testing.T) {
 	u.wantHidden("after the commit", desktop)
 }
 
-func TestOnlyTheUploadersAccountFollowsAnUpload(t *testing.T) {
+func TestOnlyReadersOfTheDestinationFollowAnUpload(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
 	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
@@ -109,10 +109,13 @@ func TestOnlyTheUploadersAccountFollowsAnUpload(t *testing.T) {
 	other := bob.Apply(api.DriveStep{Make: "Other"})
 	u := beginRunningUpload(t, bob.Client, "Team/film")
 
-	u.wantHidden("the folder's manager", ann.Client)
+	u.wantHidden("a user who is not a member", nodetest.NewEmployee(t, n, "cat").Client)
 	u.wantHidden("a token for another folder", nodetest.ScopedClient(t, n, bob.ID, authz.Editing, other.ID))
 	u.wantHidden("a token that may only add files", nodetest.ScopedClient(t, n, bob.ID, authz.Adding, team.ID))
 	atTop := beginRunningUpload(t, bob.Client, "diary")
+	if _, err := atTop.follow(ann.Client); driveapi.Status(err) != http.StatusNotFound {
+		t.Errorf("following an upload to a colleague's own drive: got %v", err)
+	}
 	atTop.wantHidden("a token below the upload's folder", nodetest.ScopedClient(t, n, bob.ID, authz.Reading, other.ID))
 
 	// Losing access ends a stream.
@@ -123,6 +126,44 @@ func TestOnlyTheUploadersAccountFollowsAnUpload(t *testing.T) {
 	nodetest.SetMember(t, ann.Client, team.ID, bob.Address, "read")
 	must.Value[int64](t)(io.Copy(io.Discard, stream))
 	u.wantHidden("a former editor", bob.Client)
+}
+
+func TestColleagueFollowsAnUploadWhileTheyMayReadItsFolder(t *testing.T) {
+	t.Parallel()
+	for name, revoke := range map[string]func(*department, *runningUpload){
+		"removed": func(d *department, _ *runningUpload) {
+			nodetest.SetMember(d.t, d.ann.Client, d.hr, d.bob.Address, "none")
+		},
+		"restricted": func(d *department, _ *runningUpload) { d.share(true) },
+		"trashed":    func(d *department, _ *runningUpload) { d.ann.Apply(api.DriveStep{Delete: d.year}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d, ctx := newDepartment(t, nodetest.New(t)), t.Context()
+			nodetest.SetMember(t, d.ann.Client, d.hr, d.bob.Address, "read")
+			cursor := must.Value[api.DriveChanges](t)(d.bob.Changes(ctx, "", 0)).Cursor
+			listed := make(chan api.DriveChanges)
+			go func() {
+				changes, _ := d.bob.ChangesAndUploads(ctx, cursor, time.Minute, nil)
+				listed <- changes
+			}()
+
+			u := beginRunningUpload(t, d.ann.Client, "HR/2026/Salaries/film")
+			if changes := <-listed; len(changes.Uploads) != 1 || changes.Uploads[0].In != d.salaries {
+				t.Fatalf("the feed has %+v, want the upload", changes)
+			}
+			stream := must.Value[*http.Response](t)(u.follow(d.bob.Client)).Body
+			defer stream.Close()
+			received := u.wantBeginning(stream, 0)
+
+			revoke(d, u)
+			u.wantHidden("the former reader", d.bob.Client)
+			u.sendPart()
+			if rest, _ := io.Copy(io.Discard, stream); received+int(rest) > followedPart {
+				t.Errorf("the former reader has received %d bytes, but may have only %d", received+int(rest), followedPart)
+			}
+		})
+	}
 }
 
 func TestRevokedDeviceStopsFollowingAnUpload(t *testing.T) {

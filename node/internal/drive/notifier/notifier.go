@@ -75,6 +75,13 @@ func (n *Notifier) SubscribeAfter(seen uint64, drives []authz.AccountID) (wake <
 	}
 }
 
+// Notify wakes a drive's subscribers.
+func (n *Notifier) Notify(drive authz.AccountID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.notify(drive)
+}
+
 // notify wakes a drive's subscribers. The caller must hold n.mu.
 func (n *Notifier) notify(drive authz.AccountID) {
 	if _, isPaused := n.paused[drive]; isPaused {
@@ -135,14 +142,14 @@ func (n *Notifier) Watch(ctx context.Context, ledger *replication.DB, prefix []b
 		if err != nil {
 			return err
 		}
-		n.mu.Lock()
 		if key != nil {
-			n.notify(accountOf(key))
-		} else { // any key may have changed
-			n.sequence.Add(uint64(len(n.recent)) + 1)
-			for drive := range n.subscribers {
-				n.notify(drive)
-			}
+			n.Notify(accountOf(key))
+			continue
+		}
+		n.mu.Lock() // any key may have changed
+		n.sequence.Add(uint64(len(n.recent)) + 1)
+		for drive := range n.subscribers {
+			n.notify(drive)
 		}
 		n.mu.Unlock()
 	}

@@ -2,6 +2,7 @@ package uploads
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,11 +17,13 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/drivetx"
 	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/replication"
 )
 
 // A device follows an upload by downloading its pieces (see uploads.go) while more are arriving. Pieces are replicated
-// like files, so any node can serve them. Only the uploader's account may follow, and only content that awaits no scan.
+// like files, so any node can serve them. The uploader's account and the members of the destination may follow, but
+// only content that awaits no scan.
 
 const (
 	minFollowedSize  = 4 * followedPieceSize
@@ -36,10 +39,22 @@ var errNotFollowable = fmt.Errorf("no such upload can be followed: %w", drive.Er
 func (u *Uploads) watch(ctx context.Context) error {
 	prefix := drive.IncomingPrefix()
 	err := u.notifier.Watch(ctx, u.Cluster.Ledger, prefix, func(key []byte) authz.AccountID {
-		account, _, _ := bytes.Cut(key[len(prefix):], []byte{0})
+		account, id, _ := bytes.Cut(key[len(prefix):], []byte{0})
+		u.index(authz.AccountID(account), authz.FileID(id))
 		return authz.AccountID(account)
 	})
 	return cluster.WatchEnded(ctx, err)
+}
+
+// index tells a shared folder's members when an upload to it begins or ends. Its pieces wake only its followers.
+func (u *Uploads) index(uploader authz.AccountID, id authz.FileID) {
+	upload := records.ViewOr(u.Cluster.Ledger, drive.Incoming{}, func(tx *replication.Tx) (drive.Incoming, error) {
+		return drive.LoadIncoming(tx, uploader, id)
+	})
+	upload.ID = id
+	if folder := u.shared.update(upload, u.Cluster.Now()); folder != "" {
+		u.WakeMembers(folder)
+	}
 }
 
 // Subscribe returns a channel that receives a value when one of the account's uploads may have changed.
@@ -49,9 +64,12 @@ func (u *Uploads) Subscribe(account authz.AccountID) (wake <-chan struct{}, stop
 
 // mayFollow reports whether the caller may read an upload now.
 func (u *Uploads) mayFollow(tx authz.Reader, caller authtypes.Caller, upload drive.Incoming) bool {
-	isOwn := upload.Account == caller.Account && upload.Link == authz.GrantID{} && !caller.IsOutsider()
+	isUsers := upload.Link == authz.GrantID{} && !caller.IsOutsider()
 	mayNeedScan := u.Blobs.Scanner != nil || upload.Offset > 0 && !upload.Followable
-	if !isOwn || mayNeedScan || upload.Done != "" || upload.Size < minFollowedSize {
+	if !isUsers || mayNeedScan || upload.Done != "" || upload.Size < minFollowedSize {
+		return false
+	}
+	if upload.Account != caller.Account && !isMemberOfDestination(tx, caller, upload) {
 		return false
 	}
 	if checkWriteAccess(tx, upload) != nil {
@@ -63,16 +81,35 @@ func (u *Uploads) mayFollow(tx authz.Reader, caller authtypes.Caller, upload dri
 	return err == nil && !isTopOfOtherScope
 }
 
-// Followable lists running uploads for the change feed.
+// isMemberOfDestination is false once the destination is in the trash, or has been restricted to others.
+func isMemberOfDestination(tx authz.Reader, caller authtypes.Caller, upload drive.Incoming) bool {
+	if drivetree.RightOf(tx, caller.Account, upload.Owner) == driveview.NoRight {
+		return false
+	}
+	_, err := driveview.Of(tx, caller).FindLive(upload.Folder)
+	return err == nil
+}
+
+// Followable lists running uploads for the change feed, the caller's own first.
 func (u *Uploads) Followable(tx authz.Reader, caller authtypes.Caller) (list []apitypes.RunningUpload, err error) {
+	add := func(upload drive.Incoming) {
+		if len(list) < maxListedUploads && u.Cluster.Now().Sub(upload.Changed) <= abandonedAfter && u.mayFollow(tx, caller, upload) {
+			list = append(list, apitypes.RunningUpload{ID: string(upload.ID), In: string(upload.Folder), Name: upload.Path, Size: upload.Size})
+		}
+	}
 	for upload, err := range drive.AllIncoming(tx, caller.Account) {
 		if err != nil || len(list) == maxListedUploads {
 			return list, err
 		}
-		if u.Cluster.Now().Sub(upload.Changed) > abandonedAfter || !u.mayFollow(tx, caller, upload) {
+		add(upload)
+	}
+	for _, other := range u.shared.list() {
+		if other.uploader == caller.Account || drivetree.RightOf(tx, caller.Account, other.drive) == driveview.NoRight {
 			continue
 		}
-		list = append(list, apitypes.RunningUpload{ID: string(upload.ID), In: string(upload.Folder), Name: upload.Path, Size: upload.Size})
+		if upload, err := drive.LoadIncoming(tx, other.uploader, other.id); err == nil { // the snapshot may be older or newer
+			add(upload)
+		}
 	}
 	return list, nil
 }
@@ -86,11 +123,11 @@ func (u *Uploads) isFollowed(upload drive.Incoming) bool {
 	return err == nil && upload.Followed && u.Blobs.Scanner == nil
 }
 
-func (u *Uploads) loadToFollow(tx authz.Reader, caller authtypes.Caller, id authz.FileID) (drive.Incoming, error) {
+func (u *Uploads) loadToFollow(tx authz.Reader, caller authtypes.Caller, uploader authz.AccountID, id authz.FileID) (drive.Incoming, error) {
 	if err := caller.Check(tx); err != nil {
 		return drive.Incoming{}, err
 	}
-	upload, err := drive.LoadIncoming(tx, caller.Account, id)
+	upload, err := drive.LoadIncoming(tx, uploader, id)
 	if err == nil && !u.mayFollow(tx, caller, upload) {
 		err = errNotFollowable
 	}
@@ -103,10 +140,11 @@ func (u *Uploads) FollowUpload(
 ) error {
 	ctx, cancel := u.Lifecycle.UntilStopped(ctx)
 	defer cancel()
-	changed, stop := u.Subscribe(caller.Account)
+	uploader := cmp.Or(u.shared.uploaderOf(authz.FileID(id)), caller.Account)
+	changed, stop := u.Subscribe(uploader)
 	defer stop()
 	err := drivetx.Update(ctx, u.Cluster, caller, func(tx *replication.Tx) error {
-		upload, err := u.loadToFollow(tx, caller, authz.FileID(id))
+		upload, err := u.loadToFollow(tx, caller, uploader, authz.FileID(id))
 		if err == nil && !upload.Followed {
 			upload.Followed = true
 			drive.PutIncoming(tx, upload)
@@ -117,7 +155,7 @@ func (u *Uploads) FollowUpload(
 		return err
 	}
 
-	s := &pieceStream{uploads: u, ctx: ctx, caller: caller, upload: authz.FileID(id), to: begin()}
+	s := &pieceStream{uploads: u, ctx: ctx, caller: caller, uploader: uploader, upload: authz.FileID(id), to: begin()}
 	idle := time.NewTimer(followTimeout)
 	defer idle.Stop()
 	for {
@@ -143,11 +181,12 @@ func (u *Uploads) FollowUpload(
 
 // A pieceStream writes the pieces of an upload to a follower.
 type pieceStream struct {
-	uploads *Uploads
-	ctx     context.Context
-	caller  authtypes.Caller
-	upload  authz.FileID
-	to      io.Writer
+	uploads  *Uploads
+	ctx      context.Context
+	caller   authtypes.Caller
+	uploader authz.AccountID
+	upload   authz.FileID
+	to       io.Writer
 
 	last      uint32 // the number of the last piece that was written
 	lastCheck time.Time
@@ -158,7 +197,7 @@ func (s *pieceStream) sendNew() (sent bool, err error) {
 	var pieces []drive.Version
 	err = drivetx.View(s.ctx, s.uploads.Cluster, func(tx *replication.Tx) error {
 		pieces = nil
-		if _, err := s.uploads.loadToFollow(tx, s.caller, s.upload); err != nil {
+		if _, err := s.uploads.loadToFollow(tx, s.caller, s.uploader, s.upload); err != nil {
 			return err
 		}
 		for piece, err := range drive.Versions(tx, s.upload) {
@@ -183,7 +222,7 @@ func (s *pieceStream) sendNew() (sent bool, err error) {
 func (s *pieceStream) Write(p []byte) (int, error) {
 	if time.Since(s.lastCheck) > driveview.AccessCheckInterval {
 		err := s.uploads.Cluster.Ledger.View(func(tx *replication.Tx) error {
-			_, err := s.uploads.loadToFollow(tx, s.caller, s.upload)
+			_, err := s.uploads.loadToFollow(tx, s.caller, s.uploader, s.upload)
 			return err
 		})
 		if err != nil {

@@ -54,8 +54,11 @@ type Uploads struct {
 	Blobs         *blobs.Service
 	Lifecycle     *lifecycle.Group
 	DestinationOf func(authtypes.Caller, apitypes.StoreRequest) Destination
+	// WakeMembers ends the long polls for a shared folder, so that they list its uploads again.
+	WakeMembers func(authz.AccountID)
 
 	notifier    notifier.Notifier // by uploader
+	shared      sharedUploads
 	writers     writers
 	formUploads formUploads
 }

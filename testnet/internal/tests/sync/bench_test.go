@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/netio/freeport"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 	"github.com/valise-mail/valise/testnet/internal/faultproxy"
 	"github.com/valise-mail/valise/testnet/internal/proctest"
@@ -143,7 +144,7 @@ func hasSameTail(path string, content []byte) bool {
 	return bytes.HasSuffix(content, tail)
 }
 
-// BenchmarkSyncLatency measures syncing between two clients of one node, and compares it with Syncthing 2 if that is
+// BenchmarkSyncLatency measures syncing between two colleagues on one node, and compares it with Syncthing 2 if that is
 // installed.
 func BenchmarkSyncLatency(b *testing.B) {
 	benchmarkLatency(b, slowlink.Quality{}, measureLatency, "metadata")
@@ -184,10 +185,14 @@ func ordersCSV(size int) (table []byte) {
 func benchmarkLatency(b *testing.B, quality slowlink.Quality, measure func(*testing.B, [2]string, int), compressions ...string) {
 	cluster := proctest.Start(b, b.Context(), []string{"berlin"})
 	drive := cluster.DriveClient(b, b.Context(), cluster.AddUser(b, b.Context(), "you@example.org"))
+	colleague := cluster.DriveClient(b, b.Context(), cluster.AddUser(b, b.Context(), "bob@example.org"))
+	folder := must.Value[api.BatchResult](b)(drive.BatchUpdate(b.Context(), api.DriveStep{Make: "Synced"})).Entries[0].ID
+	share(b, drive, folder)
+	setBobsRight(b, drive, folder, "write")
 	b.Run("valise", func(b *testing.B) {
 		dirs := [2]string{b.TempDir(), b.TempDir()}
-		for _, dir := range dirs {
-			distant := *drive
+		for i, dir := range dirs {
+			distant := *[]*driveapi.Client{drive, colleague}[i]
 			if quality != (slowlink.Quality{}) {
 				proxy := faultproxy.Start(b, drive.Site, &http.Transport{MaxIdleConnsPerHost: 64}) // sets the node's host name
 				distant.Site = "http://" + behindLink(b, strings.TrimPrefix(proxy.URL, "http://"), quality)

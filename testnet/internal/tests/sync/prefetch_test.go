@@ -180,6 +180,24 @@ func TestAbandonedUploadLeavesNothingOnOtherComputers(t *testing.T) {
 	peer.waitForFiles("")
 }
 
+func TestColleaguePrefetchesAnUploadAndDropsACancelledOne(t *testing.T) {
+	m := startTeam(t)
+	saveFilm(m.ann, m.bob, "Team/film").released.Store(true)
+	waitForFilm(m.ann, m.bob, "Team/film")
+	m.ann.save("rm Team/film")
+
+	saveFilm(m.ann, m.bob, "Team/mistake")
+	m.ann.stop(os.Kill)
+	running := must.Value[api.DriveChanges](t)(m.bob.drive.ChangesAndUploads(t.Context(), "", 0, nil))
+	cancel := driveapi.Request{Method: http.MethodDelete, Path: "uploads/" + running.Uploads[0].ID}
+	if _, err := m.bob.drive.Send(t.Context(), cancel); driveapi.Status(err) != http.StatusNotFound {
+		t.Errorf("Bob cancels Ann's upload: got %v", err)
+	}
+	must.Value[*http.Response](t)(m.ann.drive.Send(t.Context(), cancel)).Body.Close()
+	m.bob.waitFor("the removal of the prefetch", func() bool { return m.bob.prefetched() == 0 })
+	m.bob.waitForFiles(teamStart)
+}
+
 // The prefetch is a hint. Whatever happens to it, the peer ends up with the committed content.
 func TestPrefetchNeverChangesTheResult(t *testing.T) {
 	t.Parallel()
