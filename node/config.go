@@ -137,7 +137,7 @@ type StoreConfig struct {
 	Reserve Size `toml:"reserve" comment:"Free disk space that is reserved for the ledger. The node stops storing files when free space falls below this amount."`
 	Cache   Size `toml:"cache" comment:"The amount of memory for the read cache that the node's databases (the ledger and the block index) share."`
 
-	CacheSize    Size     `toml:"cache-size" comment:"The amount of disk space for caching blocks that were fetched from other nodes."`
+	CacheSize    Size     `toml:"cache-size" comment:"The amount of disk space for caching blocks that were fetched from other nodes, and the previews of mailed files."`
 	CollectEvery Duration `toml:"collect-every" comment:"The interval between garbage collections, which free unreferenced blocks. They run more often while a deletion is pending."`
 	ScrubEvery   Duration `toml:"scrub-every" comment:"The interval between the end of one scrub and the start of the next. A scrub reads all blocks to find and repair disk damage. \"0s\" disables automatic scrubs."`
 	ScrubRate    Size     `toml:"scrub-rate" comment:"The maximum amount of data that a scrub reads per second."`

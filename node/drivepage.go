@@ -1,46 +1,12 @@
 package node
 
 import (
-	"context"
-	"net/url"
-
-	"github.com/valise-mail/valise/internal/netio/connlimit"
 	"github.com/valise-mail/valise/node/internal/appserver"
-	"github.com/valise-mail/valise/node/internal/cluster"
-	"github.com/valise-mail/valise/node/internal/drive/folders"
 	"github.com/valise-mail/valise/node/internal/drive/nextcloud"
 	"github.com/valise-mail/valise/node/internal/drive/officeedit"
-	"github.com/valise-mail/valise/node/internal/drive/preview"
 	"github.com/valise-mail/valise/node/internal/drive/webdav"
 	"github.com/valise-mail/valise/node/internal/drive/webui"
-	"github.com/valise-mail/valise/node/session"
-	"github.com/valise-mail/valise/replication"
 )
-
-// newPreviews creates the service that generates thumbnails and previews of drive files.
-func newPreviews(c *cluster.Cluster, f *folders.Folders, origin *url.URL, b budget) *preview.Previews {
-	// checkLogin verifies that the caller's login is still valid.
-	checkLogin := func(ctx context.Context, caller session.Caller) error {
-		err := c.ViewFresh(ctx, session.ErrUnauthenticated, func(tx *replication.Tx) error { return caller.Check(tx) })
-		if err != nil {
-			return err
-		}
-		// Count the connection against the login, or thumbnails would exhaust the limit of a shared IP address.
-		if !connlimit.AssignToUser(ctx, string(caller.LogIn[:])) {
-			return appserver.ErrTooManyConnections
-		}
-		return nil
-	}
-	return preview.New(preview.Config{
-		Open:     f.Version,
-		Sealer:   c.Sealer(),
-		Now:      c.Clock,
-		Origin:   origin,
-		Memory:   b.previewMemory,
-		Log:      c.Log,
-		LoggedIn: checkLogin,
-	})
-}
 
 // mountDrive registers the drive's web UI, WebDAV and document editing, and makes the drive the page shown after login.
 func (n *Node) mountDrive(a *appserver.Server) error {
@@ -58,7 +24,7 @@ func (n *Node) mountDrive(a *appserver.Server) error {
 		Folders:  backend.folders,
 		DAV:      davServer,
 		Links:    backend,
-		Previews: n.servers.previews,
+		Previews: n.servers.previews.Load(),
 		Origin:   n.appOrigin(),
 		LogOut:   n.authenticator.RevokeToken,
 	}
@@ -71,7 +37,7 @@ func (n *Node) mountDrive(a *appserver.Server) error {
 		Drive:        backend.Drive,
 		Shared:       backend.SharedFolders,
 		Senders:      backend.Senders,
-		Previews:     n.servers.previews,
+		Previews:     n.servers.previews.Load(),
 		Workspace:    backend,
 		Links:        backend,
 		Edit:         edits.Begin,

@@ -94,7 +94,7 @@ func (n *Node) addConfigState(state *checks.State) error {
 	}
 	state.LDAP = ldap
 	if n.servers.files != "" {
-		state.Previews = new(checks.Previews(preview.ConvertersOf(n.servers.previews)))
+		state.Previews = new(checks.Previews(preview.ConvertersOf(n.servers.previews.Load())))
 	}
 	if config.Scan.Clamd != "" {
 		state.ScannerProblem = new(n.blobs.Scanner.Warning())

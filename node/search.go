@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+
 	"github.com/valise-mail/valise/node/internal/cluster/datadir"
 	"github.com/valise-mail/valise/node/internal/drive/search"
 	"github.com/valise-mail/valise/node/internal/drive/search/indexer"
@@ -14,17 +16,19 @@ type SearchConfig struct {
 func (n *Node) wireSearch(c Config) {
 	x := &indexer.Indexer{
 		Cluster: n.cluster, Blobs: n.blobs, Disabled: c.Search.DisableIndex,
-		Dir: c.fs().PathJoin(c.Dir, datadir.Store, "search-index"),
-		CountMessages: func() int64 {
-			figures := n.mailStats.SinceStart()
-			return figures.Actual.Messages + figures.Forecast.Messages
-		},
+		Dir:           c.fs().PathJoin(c.Dir, datadir.Store, "search-index"),
+		CountMessages: n.countMessages, Converters: &n.servers.converters,
 		LowOnSpace: func() bool {
 			const margin = 32 << 20 // for a few segments
 			free, err := n.spaceForReplicas()
 			return err == nil && free < int64(c.Store.Reserve)+margin
 		},
 	}
-	n.blobs.PruneDerived = x.Prune
+	n.blobs.PruneDerived = func(ctx context.Context) error {
+		if previews := n.servers.previews.Load(); previews != nil {
+			previews.Forget()
+		}
+		return x.Prune(ctx)
+	}
 	n.folders.Searcher = search.New(x, n.links, int(min(memoryLimit()/6, 512<<20)))
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/cluster/tlscert"
 	"github.com/valise-mail/valise/node/internal/drive/filerequest"
 	"github.com/valise-mail/valise/node/internal/drive/preview"
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 	"github.com/valise-mail/valise/node/internal/health/checks"
 	"github.com/valise-mail/valise/node/internal/health/metrics"
 	"github.com/valise-mail/valise/node/internal/httpserver"
@@ -48,7 +49,8 @@ type servers struct {
 	web                                    httpserver.Group
 	mail                                   mailserver.Server
 	composer                               *compose.Composer
-	previews                               *preview.Previews
+	previews                               atomic.Pointer[preview.Previews] // nil until the ports are bound
+	converters                             sandbox.Queue
 	sharedApp                              *appserver.Server // set if the app server shares the files server's port
 
 	connectorRefusal atomic.Pointer[checks.ConnectorRefusal] // the latest one
@@ -121,7 +123,7 @@ func (n *Node) openServers(ctx context.Context) error {
 		closeListeners(listeners)
 		return err
 	}
-	n.servers.previews = newPreviews(n.cluster, n.folders, n.filesOrigin(), n.servers.budget)
+	n.startPreviews()
 
 	// Everything is bound, so start serving.
 	if addrs.sharesPort() {
@@ -264,7 +266,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 		Served:         n.library.Served,
 		Logger:         n.cluster.Log,
 		Lost:           n.blobs.IsLost,
-		Previews:       n.servers.previews,
+		Previews:       n.servers.previews.Load(),
 		Uploads:        filerequest.New(n.folders, n.library),
 		Branding:       orgsettings.Source{Ledger: n.cluster.Ledger},
 	}
@@ -277,7 +279,7 @@ func (n *Node) serveFiles(l net.Listener) error {
 	// Start the tasks that record the use of links and that email verification codes to recipients.
 	n.library.Start()
 
-	handler := httpserver.WithPublicHeaders(n.filesOrigin(), n.servers.previews.Middleware(files))
+	handler := httpserver.WithPublicHeaders(n.filesOrigin(), n.servers.previews.Load().Middleware(files))
 	// If the app server has its own port, sharedApp is nil and the handler stays unchanged.
 	handler = n.servers.sharedApp.SharePort(handler)
 	n.servers.web.Serve("files", l, n.metrics().WithFreshness(handler), func(s *http.Server) {

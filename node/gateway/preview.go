@@ -114,6 +114,9 @@ func (g *Gateway) servePreview(w http.ResponseWriter, r *http.Request, req Reque
 	case form == "document" || form == "full":
 		g.serveDocument(w, r, req, opened, viewer, form == "full")
 	default:
+		if r.URL.Query().Get("size") == "small" { // a parameter of its own, which an older node ignores
+			form += preview.SmallPage
+		}
 		data, mediaType, err := g.render(w, r, req, opened, form)
 		substitute := substituteFor(r, form)
 		if substitute != "" && (errors.Is(err, linktypes.ErrNoPreview) || errors.Is(err, ErrBusy)) {

@@ -132,7 +132,7 @@ func TestForbiddenImports(t *testing.T) {
 var clusterImporters = []string{
 	"accounts", "backups", "backups/journal", "backups/restore", "blocksonly", "cluster/acmecert", "cluster/operator",
 	"compliance/auditlog", "compliance/retention", "components", "directory", "drive/changefeed", "drive/drivetx", "drive/folders",
-	"drive/membership", "drive/search/indexer", "drive/uploads", "federation/issuer", "health", "health/growth", "health/metrics",
+	"drive/membership", "drive/preparation", "drive/search/indexer", "drive/uploads", "federation/issuer", "health", "health/growth", "health/metrics",
 	"health/status", "links", "links/publisher", "mail/mailbox", "mail/mailstats", "mail/outbox",
 	"mail/slim", "nodetest", "storage/blobs", "storage/offload",
 }

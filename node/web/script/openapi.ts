@@ -602,7 +602,7 @@ export type FolderMembers = {
   nested?: boolean
   /** Remaining, in the response to a change, is the member's access that exceeds the right that was set. */
   remaining?: RemainingAccess[]
-  /** RemainingFiles, after a user was removed from a folder, has the paths of its files and subfolders that are still shared with them. Those of subfolders end in a slash. */
+  /** RemainingFiles, after a member was removed from a folder, has the paths of its files and subfolders that are still shared with them. Those of subfolders end in a slash. */
   remaining_files?: string[]
   /** it is nested, and has only Members */
   restricted?: boolean

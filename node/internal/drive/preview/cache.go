@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 )
@@ -12,7 +13,8 @@ import (
 // A cache holds rendered previews and evicts the oldest first. It is in memory, so that no plaintext is written to
 // disk.
 type cache struct {
-	limit int // bytes
+	limit    int   // bytes
+	prepared Store // may be nil
 
 	mu      sync.Mutex // guards the fields below
 	results map[string][]byte
@@ -22,11 +24,32 @@ type cache struct {
 
 const entryCost = 256 // estimated overhead per entry, in bytes
 
+func formName(extension, form string) string { return extension + " " + form }
+
+func cacheKey(cid, extension, form string) string { return cid + " " + formName(extension, form) }
+
+// get also finds a prepared preview.
 func (c *cache) get(key string) ([]byte, bool) {
+	data, ok := c.inMemory(key)
+	if cid, name, _ := strings.Cut(key, " "); !ok && c.prepared != nil {
+		return c.prepared.Get(cid, name)
+	}
+	return data, ok
+}
+
+func (c *cache) inMemory(key string) ([]byte, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	data, ok := c.results[key]
 	return data, ok
+}
+
+func (c *cache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.results = nil
+	c.order = nil
+	c.size = 0
 }
 
 // getOrProduce returns the cached value for key, or acquires semaphore and calls produce. errNoPreview is cached for up
@@ -52,7 +75,7 @@ func (c *cache) getOrProduce(
 	// The key of a failure includes the current ten-minute period, which makes it expire.
 	const periodSeconds = 10 * 60
 	failureKey := fmt.Sprint(time.Now().Unix()/periodSeconds, " ", key)
-	if _, failed := c.get(failureKey); failed {
+	if _, failed := c.inMemory(failureKey); failed {
 		return nil, errNoPreview
 	}
 

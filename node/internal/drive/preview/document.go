@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/types/apitypes"
@@ -18,14 +19,22 @@ const (
 	maxDocument    = 128 << 20 // bytes
 	convertTimeout = time.Minute
 	pagePixels     = 1800 // of a page's longer side
+	smallPixels    = 1000
 )
+
+// SmallPage follows the number of a page in a form, and selects a size that fills a phone's screen.
+const SmallPage = "s"
 
 // convert runs a fixed shell script in the sandbox and returns its output.
 func convert(ctx context.Context, in io.Reader, script string, args ...string) ([]byte, error) {
+	return convertWith(ctx, sandbox.Run, in, script, args...)
+}
+
+func convertWith(ctx context.Context, run sandbox.Runner, in io.Reader, script string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, convertTimeout)
 	defer cancel()
 	var out boundedBuffer
-	if err := sandbox.Run(ctx, &out, in, script, args...); err != nil {
+	if err := run(ctx, &out, in, script, args...); err != nil {
 		return nil, fmt.Errorf("%w: %w", errNoPreview, err)
 	}
 	return out.data, nil
@@ -51,6 +60,13 @@ func (p *Previews) renderDocument(ctx context.Context, file apitypes.Content, ex
 	if err != nil {
 		return nil, err
 	}
+	return renderPDF(ctx, pdf, form)
+}
+
+// jpegOptions are for pdftoppm. On a slow link, a progressive page is legible long before it is complete.
+const jpegOptions = "-jpeg -jpegopt quality=80,optimize=y,progressive=y"
+
+func renderPDF(ctx context.Context, pdf io.Reader, form string) ([]byte, error) {
 	if form == "pages" {
 		return convert(ctx, pdf, `cat >in && pdfinfo in >info && sed -n 's/^Pages: *//p' info | tail -n 1`)
 	}
@@ -65,7 +81,7 @@ func (p *Previews) renderDocument(ctx context.Context, file apitypes.Content, ex
 		defer cancel()
 	}
 	return convert(ctx, pdf,
-		`cat >in && pdftoppm -jpeg -jpegopt quality=85 -cropbox -singlefile -f "$1" -scale-to "$2" in`,
+		`cat >in && pdftoppm `+jpegOptions+` -cropbox -singlefile -f "$1" -scale-to "$2" in`,
 		strconv.Itoa(page), strconv.Itoa(pixels))
 }
 
@@ -74,9 +90,13 @@ func pageOf(form string) (page, pixels int, err error) {
 	if form == "thumbnail" {
 		return 1, thumbnailPixels, nil
 	}
-	page, err = strconv.Atoi(form)
+	number, isSmall := strings.CutSuffix(form, SmallPage)
+	page, err = strconv.Atoi(number)
 	if err != nil || page < 1 {
 		return 0, 0, errNoPreview
+	}
+	if isSmall {
+		return page, smallPixels, nil
 	}
 	return page, pagePixels, nil
 }
@@ -106,30 +126,45 @@ type convertedDocument struct {
 	pdf []byte
 }
 
+// convertedPDF returns the PDF of an office document if it needs no conversion.
+func (p *Previews) convertedPDF(file apitypes.Content, extension string) ([]byte, bool) {
+	key := cacheKey(file.CID, extension, formPDF)
+	if last := p.lastDocument.Load(); last != nil && last.key == key {
+		return last.pdf, true
+	}
+	return p.cache.get(key)
+}
+
 // asPDF returns a PDF file unchanged, and converts an office document to PDF.
 func (p *Previews) asPDF(ctx context.Context, file apitypes.Content, extension string) (io.Reader, error) {
+	if extension == "pdf" {
+		if err := checkSize(file); err != nil {
+			return nil, err
+		}
+		return file, prefetch(file)
+	}
+	if pdf, ok := p.convertedPDF(file, extension); ok {
+		return bytes.NewReader(pdf), nil
+	}
+
+	// The caller already holds a lane, so pass a semaphore that is always free.
+	key := cacheKey(file.CID, extension, formPDF)
+	pdf, err := p.cache.getOrProduce(ctx, key, make(chan struct{}, 1), func() ([]byte, error) {
+		return convertToPDF(ctx, file, extension)
+	})
+	if err == nil {
+		p.lastDocument.Store(&convertedDocument{key, pdf})
+	}
+	return bytes.NewReader(pdf), err
+}
+
+func convertToPDF(ctx context.Context, file io.ReadSeeker, extension string) ([]byte, error) {
 	if err := checkSize(file); err != nil {
 		return nil, err
 	}
-	if extension == "pdf" {
-		return file, prefetch(file)
+	if err := prefetch(file); err != nil {
+		return nil, err
 	}
-
-	key := "pdf of " + file.CID + " " + extension
-	if p.lastDocument.key == key {
-		return bytes.NewReader(p.lastDocument.pdf), nil
-	}
-	// The caller already holds p.converting, so pass a semaphore that is always free.
-	pdf, err := p.cache.getOrProduce(ctx, key, make(chan struct{}, 1), func() ([]byte, error) {
-		if err := prefetch(file); err != nil {
-			return nil, err
-		}
-		return convert(ctx, file,
-			`cat >"in.$1" && soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to pdf "in.$1" `+
-				`>/dev/null && cat in.pdf`, extension)
-	})
-	if err == nil {
-		p.lastDocument = convertedDocument{key, pdf}
-	}
-	return bytes.NewReader(pdf), err
+	return convertWith(ctx, sandbox.RunOffice, file,
+		`cat >"in.$1" && `+sandbox.Office+` --convert-to pdf "in.$1" >/dev/null && cat in.pdf`, extension)
 }

@@ -5,12 +5,17 @@ package preview
 import (
 	"bytes"
 	"context"
+	"io"
+	"log/slog"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/types/apitypes"
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 )
 
 // The document converter's sandbox hides the host's files and environment, has a read-only /usr, and has its own
@@ -60,5 +65,53 @@ func TestSpreadsheetKeepsItsNumberFormats(t *testing.T) {
 	page, err := sheetsPage(t.Context(), bytes.NewReader(workbook), "xlsx", i18n.English)
 	if err != nil || !bytes.Contains(page, []byte("$1,234.50")) || !bytes.Contains(page, []byte("12.50%")) {
 		t.Errorf("got %s, %v; want $1,234.50 and 12.50%%", page, err)
+	}
+}
+
+func TestDocumentsShareNoProfile(t *testing.T) {
+	const script = `test -s profile/user/registrymodifications.xcu && echo prepared; test -e profile/macro && echo shared; ` +
+		`touch profile/macro; cat >in.txt && ` + sandbox.Office + ` --convert-to pdf in.txt >/dev/null; ` +
+		`test -e profile/user/GraphicsRenderTests.log && echo slow; test -s in.pdf && echo converted`
+	for range 2 {
+		out, err := convertWith(t.Context(), sandbox.RunOffice, strings.NewReader("text"), script)
+		if string(out) != "prepared\nconverted\n" {
+			t.Errorf("got %q, %v", out, err)
+		}
+	}
+}
+
+type memoryStore map[string][]byte
+
+func (s memoryStore) Get(cid, name string) ([]byte, bool) { return s[cid+name], s[cid+name] != nil }
+func (s memoryStore) Put(cid, name string, data []byte)   { s[cid+name] = data }
+
+type textFile struct{ io.ReadSeeker }
+
+func (textFile) Close() error { return nil }
+
+func TestPreparedDocumentsDoNotWaitForConversions(t *testing.T) {
+	p := New(Config{Memory: 64 << 20, Log: slog.Default(), Store: memoryStore{}, Queue: &sandbox.Queue{}})
+	for name, content := range map[string]string{"a.rtf": `{\rtf1 one\page two}`, "b.xls": "one,two"} {
+		must.OK(t, p.Preparer(name)(t.Context(), apitypes.Content{ReadSeekCloser: textFile{strings.NewReader(content)}, CID: name}))
+	}
+
+	must.OK(t, p.converting.acquire(t.Context())) // an endless conversion
+	for _, r := range []struct{ name, form, want string }{
+		{"a.rtf", "pages", "2"}, {"a.rtf", "1", "JFIF"}, {"a.rtf", "2s", "JFIF"}, {"b.xls", "sheets", "two"},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), convertTimeout)
+		data, _, err := p.RenderForLink(ctx, LinkRequest{Name: r.name, File: apitypes.Content{CID: r.name}, Form: r.form, Lang: i18n.English})
+		cancel()
+		if !bytes.Contains(data, []byte(r.want)) {
+			t.Errorf("%+v: got %.40q, %v", r, data, err)
+		}
+	}
+}
+
+func TestPreparationHasTheLowestPriority(t *testing.T) {
+	ctx, leave := new(sandbox.Queue).Enter(t.Context(), sandbox.Preparation)
+	defer leave()
+	if out, err := convert(ctx, nil, "nice"); string(out) != "19\n" {
+		t.Errorf("got %q, %v", out, err)
 	}
 }

@@ -80,7 +80,7 @@ func (p *Previews) Kinds() Kinds {
 			k.Viewers[extension] = "sheets"
 		}
 	}
-	// Office documents take seconds to convert, so they get no thumbnails.
+	// A folder of office documents would take too long to convert, so they get no thumbnails.
 	for _, extension := range slices.Concat([]string{"pdf"}, tiffExts, heifExts, videoExts) {
 		if p.hasPages(extension) || p.stillConverter(extension) != nil {
 			k.Thumbnails = append(k.Thumbnails, extension)
@@ -145,11 +145,11 @@ func (p *Previews) render(
 	if form == "raw" && rawTypes[t.Extension] != "" {
 		return file, rawTypes[t.Extension], nil
 	}
-	j, err := p.newJob(ctx, file, t.Extension, form, t.Lang)
+	j, err := p.newJob(file, t.Extension, form, t.Lang)
 	if err != nil {
 		return nil, "", err
 	}
-	data, err := p.cache.getOrProduce(ctx, j.key, j.semaphore, j.produce)
+	data, err := p.run(ctx, j)
 	return bytes.NewReader(data), j.mediaType, err
 }
 
@@ -157,31 +157,35 @@ func (p *Previews) render(
 type job struct {
 	key       string // in the cache
 	mediaType string
-	semaphore chan struct{}
-	produce   func() ([]byte, error)
+	lane      *lane
+	produce   func(context.Context) ([]byte, error)
 }
 
-func (p *Previews) newJob(ctx context.Context, file apitypes.Content, extension, form string, lang i18n.Lang) (job, error) {
-	j := job{key: file.CID + " " + extension + " " + form, mediaType: "image/jpeg", semaphore: p.decoding}
+func (p *Previews) newJob(file apitypes.Content, extension, form string, lang i18n.Lang) (job, error) {
+	j := job{key: cacheKey(file.CID, extension, form), mediaType: "image/jpeg", lane: &p.decoding}
 	side := stillPixels[form]
 	switch {
 	case form == "text" && slices.Contains(textExts, extension):
 		j.key += " " + string(lang)
 		j.mediaType = "text/html; charset=utf-8"
-		j.produce = func() ([]byte, error) { return textPage(file, extension, lang) }
+		j.produce = func(context.Context) ([]byte, error) { return textPage(file, extension, lang) }
 	case side > 0 && slices.Contains(thumbnailExts, extension):
-		j.produce = func() ([]byte, error) { return thumbnail(file, side, p.config.Memory) }
+		j.produce = func(context.Context) ([]byte, error) { return thumbnail(file, side, p.config.Memory) }
 	case side > 0 && p.stillConverter(extension) != nil:
-		j.semaphore = p.converting
-		j.produce = func() ([]byte, error) { return p.stillConverter(extension)(ctx, file, side) }
+		j.lane = &p.converting
+		j.produce = func(ctx context.Context) ([]byte, error) { return p.stillConverter(extension)(ctx, file, side) }
 	case form == "sheets" && slices.Contains(spreadsheetExts, extension) && p.hasPages(extension):
 		j.key += " " + string(lang)
-		j.semaphore = p.converting
 		j.mediaType = "text/html; charset=utf-8"
-		j.produce = func() ([]byte, error) { return sheetsPage(ctx, file, extension, lang) }
+		if cells, isPrepared := p.cache.get(cacheKey(file.CID, extension, formCells)); isPrepared {
+			j.produce = func(context.Context) ([]byte, error) { return cellsPage(cells, lang) }
+			break
+		}
+		j.lane = &p.converting
+		j.produce = func(ctx context.Context) ([]byte, error) { return sheetsPage(ctx, file, extension, lang) }
 	case documentForm.MatchString(form) && p.hasPages(extension):
-		j.produce = func() ([]byte, error) { return p.renderDocument(ctx, file, extension, form) }
-		j.semaphore = p.converting
+		j.lane = p.laneForPages(file, extension)
+		j.produce = func(ctx context.Context) ([]byte, error) { return p.renderDocument(ctx, file, extension, form) }
 		if form == "pages" {
 			j.mediaType = "text/plain"
 		}
@@ -191,7 +195,18 @@ func (p *Previews) newJob(ctx context.Context, file apitypes.Content, extension,
 	return j, nil
 }
 
+// laneForPages keeps the pages of a finished document from waiting for the conversion of others.
+func (p *Previews) laneForPages(file apitypes.Content, extension string) *lane {
+	if !slices.Contains(officeExts, extension) {
+		return &p.paging
+	}
+	if _, isConverted := p.convertedPDF(file, extension); isConverted {
+		return &p.paging
+	}
+	return &p.converting
+}
+
 // stillPixels holds the longer side of the forms that show a file as one image.
 var stillPixels = map[string]int{"thumbnail": thumbnailPixels, "large": largePixels}
 
-var documentForm = regexp.MustCompile(`^(pages|thumbnail|[1-9][0-9]{0,5})$`)
+var documentForm = regexp.MustCompile(`^(pages|thumbnail|[1-9][0-9]{0,5}` + SmallPage + `?)$`)

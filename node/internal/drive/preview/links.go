@@ -118,19 +118,15 @@ type LinkRequest struct {
 
 // RenderForLink returns a preview for the holder of a link. It fails with linktypes.ErrNoPreview or linktypes.ErrBusy.
 func (p *Previews) RenderForLink(ctx context.Context, r LinkRequest) (data []byte, mediaType string, err error) {
-	job, err := p.newJob(ctx, r.File, Extension(r.Name), r.Form, r.Lang)
+	job, err := p.newJob(r.File, Extension(r.Name), r.Form, r.Lang)
 	if err != nil {
 		return nil, "", err
 	}
 	if data, ok := p.cache.get(job.key); ok {
 		return data, job.mediaType, nil
 	}
-	gate := p.linkDecoding
-	if job.semaphore == p.converting {
-		gate = p.linkConverting
-	}
-	err = p.linkLimits.do(ctx, r.Link, gate, func() (err error) {
-		data, err = p.cache.getOrProduce(ctx, job.key, job.semaphore, job.produce)
+	err = p.linkLimits.do(ctx, r.Link, job.lane.linkGate, func() (err error) {
+		data, err = p.run(ctx, job)
 		return err
 	})
 	return data, job.mediaType, err

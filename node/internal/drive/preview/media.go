@@ -146,6 +146,6 @@ func renderScan(ctx context.Context, file io.ReadSeeker, form string) ([]byte, e
 	// tiff2pdf swaps the colours of a page with transparency, and rejects 16 bits, so each page becomes plain RGB first.
 	return convert(ctx, file,
 		`cat >in && tiffcp -c none -s "in,$1" page.tif && rm in && tiff2rgba -n -c none page.tif rgb.tif && rm page.tif && `+
-			`tiff2pdf -o page.pdf rgb.tif && pdftoppm -jpeg -jpegopt quality=85 -singlefile -scale-to "$2" page.pdf`,
+			`tiff2pdf -o page.pdf rgb.tif && pdftoppm `+jpegOptions+` -singlefile -scale-to "$2" page.pdf`,
 		strconv.Itoa(page-1), strconv.Itoa(pixels))
 }

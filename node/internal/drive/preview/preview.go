@@ -30,8 +30,10 @@
 // tmpfs to write to. If bubblewrap is missing or cannot create namespaces, they are not used, and PDFs are left to the
 // browser's viewer.
 //
-// At most one document, and one image or text, are processed at a time. Results are cached in memory by CID, up to 40
-// MiB plus the last converted document. The cache is consulted only after the permission check.
+// There are three lanes, each for one preview at a time: images and texts, the pages of PDF files and of converted
+// documents, and all other conversions. Results are cached in memory by CID, up to 40 MiB plus the last converted
+// document. The previews of mailed files are also prepared in advance (prepare.go). Caches are consulted only after the
+// permission check.
 package preview
 
 import (
@@ -43,6 +45,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -50,6 +53,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 	"github.com/valise-mail/valise/node/session"
 	"github.com/valise-mail/valise/node/web"
 )
@@ -64,34 +68,38 @@ type Config struct {
 	Origin   *url.URL // of the files server
 	Memory   int64    // bytes for decoding one image; the cache uses another quarter of this
 	Log      *slog.Logger
+	Queue    *sandbox.Queue // may be nil
+	Store    Store          // may be nil if nothing is prepared
 }
 
 // Previews renders and serves previews. It is safe for concurrent use.
 type Previews struct {
-	config       Config
-	cache        cache
-	decoding     chan struct{} // held while an image or a text is processed
-	converting   chan struct{} // held while a converter runs; guards the field below
-	lastDocument convertedDocument
-	converters   func() ([]string, error) // the converters that are installed and work in the sandbox
+	config     Config
+	cache      cache
+	converters func() ([]string, error) // the converters that are installed and work in the sandbox
+	linkLimits *linkLimits
 
-	linkLimits                   *linkLimits
-	linkDecoding, linkConverting chan struct{} // held by the one request for a link that may wait for its namesake
+	decoding, paging, converting lane
+	lastDocument                 atomic.Pointer[convertedDocument]
 }
 
 // New returns a Previews. It starts no goroutines.
 func New(c Config) *Previews {
 	return &Previews{
 		config:     c,
-		cache:      cache{limit: int(c.Memory / 4)},
-		decoding:   make(chan struct{}, 1),
-		converting: make(chan struct{}, 1),
+		cache:      cache{limit: int(c.Memory / 4), prepared: c.Store},
 		converters: sync.OnceValues(func() ([]string, error) { return findConverters(c.Log) }),
-
-		linkLimits:     newLinkLimits(),
-		linkDecoding:   make(chan struct{}, 1),
-		linkConverting: make(chan struct{}, 1),
+		linkLimits: newLinkLimits(),
+		decoding:   newLane(),
+		paging:     newLane(),
+		converting: newLane(),
 	}
+}
+
+// Forget drops the previews in memory.
+func (p *Previews) Forget() {
+	p.cache.clear()
+	p.lastDocument.Store(nil)
 }
 
 // A Ticket lets its holder view one file version, as long as the login is valid and the account may read the file.

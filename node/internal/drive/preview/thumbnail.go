@@ -41,11 +41,11 @@ func (p *Previews) Thumbnail(ctx context.Context, caller authtypes.Caller, e api
 	if pixels > 2*thumbnailPixels && !p.hasPages(extension) {
 		form = "large"
 	}
-	j, err := p.newJob(ctx, file, extension, form, i18n.English)
+	j, err := p.newJob(file, extension, form, i18n.English)
 	if err != nil {
 		return nil, err
 	}
-	data, err := p.cache.getOrProduce(ctx, j.key, j.semaphore, j.produce)
+	data, err := p.run(ctx, j)
 	return bytes.NewReader(data), err
 }
 

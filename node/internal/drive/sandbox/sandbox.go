@@ -43,6 +43,9 @@ func launcher(hasSize bool) []string {
 	return slices.Concat(outer, isolation, []string{"--bind", "/tmp", "/tmp", "--remount-ro", "/"})
 }
 
+// A Runner is Run or RunOffice.
+type Runner func(ctx context.Context, out io.Writer, in io.Reader, script string, args ...string) error
+
 // Run runs a fixed shell script in the sandbox, until it exits or ctx ends.
 func Run(ctx context.Context, out io.Writer, in io.Reader, script string, args ...string) error {
 	return runWithoutCapabilities(command(ctx, limitsTmpfsOnce(), out, in, script, args))
@@ -51,7 +54,12 @@ func Run(ctx context.Context, out io.Writer, in io.Reader, script string, args .
 func command(ctx context.Context, hasSize bool, out io.Writer, in io.Reader, script string, args []string) *exec.Cmd {
 	// Allow no core dumps and 1 GiB of memory, and make the OOM killer pick the converter before the node.
 	const limits = "ulimit -c 0; ulimit -d 1048576; echo 1000 >/proc/self/oom_score_adj; "
-	line := slices.Concat(launcher(hasSize), []string{"/bin/sh", "-c", limits + script, "sh"}, args)
+	var nice []string
+	if ctx.Value(lowPriorityKey{}) != nil {
+		nice = []string{"nice", "-n", "19"}
+		script = "{ echo 19 >/proc/self/autogroup; } 2>/dev/null; " + script // the scheduler may treat each session as a group
+	}
+	line := slices.Concat(nice, launcher(hasSize), []string{"/bin/sh", "-c", limits + script, "sh"}, args)
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.WaitDelay = time.Second // a leftover process must not block all further conversions by holding the pipes
 	cmd.Stdin = in

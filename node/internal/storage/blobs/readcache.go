@@ -42,11 +42,14 @@ func (c *ReadCache) Get(id cid.Cid) (blocks.Block, bool) {
 }
 
 // Put stores a block, unless its root was deleted during the download.
-func (c *ReadCache) Put(root cid.Cid, b blocks.Block) {
+func (c *ReadCache) Put(root cid.Cid, b blocks.Block) { c.PutDerived(root, b.Cid(), b.RawData()) }
+
+// PutDerived is like Put, for encrypted data that was derived from a root. The caller reads it from Files, and authenticates it.
+func (c *ReadCache) PutDerived(root, id cid.Cid, data []byte) {
 	c.putting.RLock()
 	defer c.putting.RUnlock()
 	if exists, _ := c.rootExists(root); exists {
-		c.Files.PutUnder(root, b.Cid(), b.RawData())
+		c.Files.PutUnder(root, id, data)
 	}
 }
 

@@ -61,9 +61,10 @@ type script struct {
 	text       string
 	cpuSeconds int
 	timeout    time.Duration
+	runner     sandbox.Runner
 }
 
-func conversionScript(text string) script { return script{text, 20, 2 * time.Minute} }
+func conversionScript(text string) script { return script{text, 20, 2 * time.Minute, sandbox.Run} }
 
 // A script reports a document's fault with these exit codes. Any other failure is the sandbox's.
 const (
@@ -87,7 +88,10 @@ func (r *reader) readConverted(ctx context.Context, format Format, file *io.Sect
 		return errNoConverter
 	case r.conversions > maxConversions:
 		return errLimit
-	case format == PDF:
+	}
+	_, leave := r.Queue.Enter(ctx, sandbox.Indexing)
+	defer leave()
+	if format == PDF {
 		return r.readPDF(ctx, file)
 	}
 	return r.readWithLibreOffice(ctx, format, file)
@@ -95,8 +99,9 @@ func (r *reader) readConverted(ctx context.Context, format Format, file *io.Sect
 
 // readWithLibreOffice converts to flat OpenDocument, and removes the lines of embedded images.
 func (r *reader) readWithLibreOffice(ctx context.Context, format Format, file *io.SectionReader) error {
-	s := conversionScript(`nice -n 5 soffice -env:UserInstallation=file:///tmp/profile --headless --convert-to "$1" in ` +
+	s := conversionScript(`nice -n 5 ` + sandbox.Office + ` --convert-to "$1" in ` +
 		`>/dev/null && LC_ALL=C grep -avE '^ *[A-Za-z0-9+/]{72}$' "in.$1" || fail $?`)
+	s.runner = sandbox.RunOffice
 	target := map[Format]string{LegacyWord: "fodt", LegacyExcel: "fods", LegacyPowerPoint: "fodp"}[format]
 	return s.run(ctx, file, func(output io.Reader) error { return r.newXMLReader().readPart(ctx, output) }, target)
 }
@@ -114,7 +119,7 @@ func (s script) run(ctx context.Context, file *io.SectionReader, consume func(io
 	go func() {
 		defer w.Close()
 		text := fmt.Sprintf(scriptStart, s.cpuSeconds) + s.text
-		finished <- sandbox.Run(ctx, w, io.NewSectionReader(file, 0, file.Size()), text, args...)
+		finished <- s.runner(ctx, w, io.NewSectionReader(file, 0, file.Size()), text, args...)
 	}()
 	if err := consume(r); err != nil && ctx.Err() == nil { // after a timeout, the output is merely cut off
 		cancel()

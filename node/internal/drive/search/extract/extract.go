@@ -9,6 +9,8 @@ import (
 	"io"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 )
 
 // MaxText is the number of bytes of a document's text that are kept, about 1,500 pages.
@@ -29,6 +31,7 @@ type Options struct {
 	Converters Converters // those that may be used
 	// Yield, if set, is called between the steps of a long reading, and may wait. It fails only if its context has ended.
 	Yield func(context.Context) error
+	Queue *sandbox.Queue // may be nil
 }
 
 // A reader reads one file, and those that it contains.

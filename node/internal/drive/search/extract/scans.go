@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 )
 
 // maxScannedPages is the number of pages that are recognised in one file.
@@ -25,7 +27,7 @@ const (
 )
 
 // recognitionScript allows for several languages, and for the lowest priority on a busy machine.
-func recognitionScript(text string) script { return script{text, 120, 30 * time.Minute} }
+func recognitionScript(text string) script { return script{text, 120, 30 * time.Minute, sandbox.Run} }
 
 // recognise adds the text of one scanned page. A page that cannot be read does not affect the others.
 func (r *reader) recognise(ctx context.Context, file *io.SectionReader, scriptText string, page int) error {
@@ -40,6 +42,8 @@ func (r *reader) recognise(ctx context.Context, file *io.SectionReader, scriptTe
 	if err := r.Yield(ctx); err != nil {
 		return err
 	}
+	_, leave := r.Queue.Enter(ctx, sandbox.Indexing)
+	defer leave()
 	err := recognitionScript(scriptText).run(ctx, file, func(output io.Reader) error {
 		lines, err := readUpTo(output, MaxText)
 		var text []byte

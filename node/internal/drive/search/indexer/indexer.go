@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/backoff"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/node/internal/cluster"
+	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 	"github.com/valise-mail/valise/node/internal/drive/search/extract"
 	"github.com/valise-mail/valise/node/internal/drive/search/textindex"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -30,6 +31,7 @@ type Indexer struct {
 	Dir        string
 	Disabled   bool
 	LowOnSpace func() bool
+	Converters *sandbox.Queue
 	// CountMessages returns the number of messages that this node has relayed.
 	CountMessages func() int64
 

@@ -36,7 +36,7 @@ func (b *batch) read(ctx context.Context, t task) (textindex.Document, error) {
 	defer file.Close()
 
 	start := time.Now()
-	options := extract.Options{Pass: b.pass, Converters: extract.Converters(b.ownIndexing().Converters)}
+	options := extract.Options{Pass: b.pass, Converters: extract.Converters(b.ownIndexing().Converters), Queue: b.Converters}
 	options.Yield = func(ctx context.Context) error {
 		if b.timeLimit > 0 && time.Since(start) > b.timeLimit {
 			cancel(errLengthy)

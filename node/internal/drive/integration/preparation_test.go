@@ -1,0 +1,55 @@
+package integration
+
+import (
+	"bytes"
+	"image"
+	"image/png"
+	"strings"
+	"testing"
+
+	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/internal/drive/preparation"
+	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/nodetest"
+)
+
+func TestMailedFileGetsAPreviewUntilItIsDeleted(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	store := preparation.Store{Cluster: n.Cluster, Blobs: n.Blobs}
+	width := 0
+	share := func(adjust func(*links.Sharing)) (file, root string) {
+		var photo strings.Builder
+		width++
+		must.OK(t, png.Encode(&photo, image.NewGray(image.Rect(0, 0, width, 1))))
+		s := nodetest.PrepareShare(t, n, ann.ID, "photo.png", photo.String())
+		s.Sending.From = authz.Address(ann.Address)
+		s.Sending.MessageID = string(s.Sending.ID)
+		adjust(&s)
+		return string(must.Value[links.Shared](t)(n.Links.Share(t.Context(), s)).IDs[0]), s.Files[0].Content.Root.String()
+	}
+	thumbnailOf := func(root string) []byte {
+		data, _ := store.Get(root, "png thumbnail")
+		return data
+	}
+
+	// The newest message is prepared first, so the others have had their turn when the first one is ready.
+	file, mailed := share(func(*links.Sharing) {})
+	_, linked := share(func(s *links.Sharing) { s.Sending.MessageID = "" })
+	_, limited := share(func(s *links.Sharing) { s.Terms.MaxDownloads = 1 })
+	nodetest.Eventually(t, "the thumbnail", func() bool { return bytes.HasPrefix(thumbnailOf(mailed), []byte("\xff\xd8")) })
+	if thumbnailOf(linked) != nil || thumbnailOf(limited) != nil {
+		t.Error("a file was prepared although it was not mailed, or its link shows no preview")
+	}
+
+	ann.DeleteAndPurge(file)
+	if thumbnailOf(mailed) != nil {
+		t.Error("the thumbnail of a deleted file can still be decrypted")
+	}
+	nodetest.Eventually(t, "its removal from the disk", func() bool {
+		must.OK(t, n.Blobs.Collector.Collect(t.Context()))
+		return n.Blobs.ReadCache.Files.Size() == 0
+	})
+}
