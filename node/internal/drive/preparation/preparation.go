@@ -19,6 +19,8 @@ import (
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/internal/cluster"
 	"github.com/valise-mail/valise/node/internal/drive/sandbox"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
+	"github.com/valise-mail/valise/node/internal/state/records"
 	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 )
@@ -119,7 +121,9 @@ func (p *Preparer) filesOf(key []byte) (files []authz.GrantFile, err error) {
 		}
 		for grant, err := range authz.GrantsOfSending(tx, sent.ID) { // each recipient has the same files
 			if err == nil && !grant.Archived && grant.MaxDownloads == 0 {
-				files = slices.DeleteFunc(grant.Files, func(f authz.GrantFile) bool { return f.Mode == authz.Folder || f.Size > maxFileSize })
+				files = slices.DeleteFunc(linkstate.RemainingFiles(&grant), func(f authz.GrantFile) bool {
+					return linkstate.IsFolder(f) || f.Size > maxFileSize
+				})
 			}
 			return err
 		}
@@ -154,13 +158,11 @@ func (p *Preparer) prepare(ctx context.Context, file authz.GrantFile) error {
 	return err
 }
 
-func (p *Preparer) hasReplica(root cid.Cid) (found bool) {
-	_ = p.Cluster.Ledger.View(func(tx *replication.Tx) error {
+func (p *Preparer) hasReplica(root cid.Cid) bool {
+	return records.ViewOr(p.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
 		holders, err := p.Blobs.Copies.Holders(tx, root)
-		found = slices.Contains(holders, p.Cluster.Identity.ID)
-		return err
+		return slices.Contains(holders, p.Cluster.Identity.ID), err
 	})
-	return found
 }
 
 func (p *Preparer) awaitQuietMail(ctx context.Context) {
