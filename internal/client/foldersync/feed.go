@@ -131,6 +131,9 @@ func (f *feed) applyChange(change apitypes.DriveChange) {
 		if parent.Drive.HasIgnored && f.byDriveID(change.ID).ID == 0 {
 			f.change(parent.ID, func(item *syncItem) { item.Drive.Unlisted = true })
 		}
+		if change.Shared {
+			f.forgetExpectedDeletions()
+		}
 		change.Parent = "" // applyEntry removes an entry that has no parent
 	}
 	f.applyEntry(change.DriveEntry, true /* isChange */)

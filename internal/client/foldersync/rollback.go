@@ -3,6 +3,7 @@ package foldersync
 import (
 	"errors"
 	"hash/fnv"
+	"maps"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -163,6 +164,12 @@ func (f *feed) confirmWrite(entry apitypes.DriveEntry) {
 	if cid := f.Expected[entry.ID]; cid == entry.CID || cid == expectGone {
 		delete(f.Expected, entry.ID)
 	}
+}
+
+// forgetExpectedDeletions is called when a shared folder is gone. The feed will never report the deletions that were in it, and
+// those cannot be told from the others.
+func (f *feed) forgetExpectedDeletions() {
+	maps.DeleteFunc(f.Expected, func(_, cid string) bool { return cid == expectGone })
 }
 
 // finishCatchUp is called when the drive is listed and the feed is read to its end. A write that the feed has still not

@@ -28,8 +28,8 @@ func (m team) settle() {
 		m.bob.sh("echo " + text + " >Team/settled")
 		m.ann.waitFor("Bob's save", func() bool { return m.ann.files()["Team/settled"] == text+"\n" })
 	}
-	m.bob.sh("rm Team/settled")
-	m.ann.waitFor("Bob's deletion", func() bool { return m.ann.files()["Team/settled"] == "" })
+	m.ann.sh("rm Team/settled") // once Bob's client has seen this, the feed has also confirmed its own changes
+	m.bob.waitFor("Ann's deletion", func() bool { return m.bob.files()["Team/settled"] == "" })
 }
 
 func (m team) annSyncsTo(want string) {

@@ -1,10 +1,12 @@
 package sync
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -147,4 +149,34 @@ func TestRemovedMemberIsNotified(t *testing.T) {
 	m := startTeam(t)
 	m.letBob("none")
 	m.bob.waitForMessage("The shared folder Team was removed from this computer")
+}
+
+// The feed omits the changes of a folder that is no longer shared, so it never confirms the deletion.
+func TestRemovalAfterADeletionIsNoRollback(t *testing.T) {
+	m := startTeam(t)
+	var isDeleted atomic.Bool
+	m.bob.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		isFeed := strings.HasSuffix(r.URL.Path, "/changes")
+		if !isFeed && r.Method == http.MethodPost {
+			isDeleted.Store(true)
+		}
+		resp, err := pass()
+		if isFeed && isDeleted.Load() && err == nil {
+			resp.Body.Close()
+			return nil, errors.New("the feed is stalled")
+		}
+		return resp, err
+	})
+	m.bob.restart()
+	m.bob.waitInSync()
+	m.bob.sh("rm Team/a")
+	m.ann.waitForFiles("Team/ Team/d/ Team/d/b=2")
+	m.bob.whileStopped(func() {
+		m.letBob("none")
+		m.bob.Restore()
+	})
+	m.bob.waitForFiles("")
+	if log := m.bob.logTail(); strings.Contains(log, "restored") {
+		t.Error(log)
+	}
 }
