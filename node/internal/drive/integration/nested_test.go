@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -147,9 +148,9 @@ func TestRestrictedSubfolderIsHiddenEverywhere(t *testing.T) {
 			return nodetest.Unzip(t, []byte(fetch(e, "zip", url.Values{"id": {d.hr}})))
 		},
 	}
+	secret := regexp.MustCompile(`Salaries|\bpay\d{0,2}\b`) // a random ID may contain "pay" too
 	reveals := func(result any) bool {
-		text := string(must.Value[[]byte](t)(json.Marshal(result)))
-		return strings.Contains(text, "Salaries") || strings.Contains(text, "pay")
+		return secret.Match(must.Value[[]byte](t)(json.Marshal(result)))
 	}
 	for name, view := range views {
 		if got := view(d.ann); !reveals(got) {
