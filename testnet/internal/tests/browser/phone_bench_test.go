@@ -8,10 +8,10 @@ import (
 	"image"
 	"image/jpeg"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
@@ -72,7 +72,10 @@ func BenchmarkPhone(b *testing.B) {
 		u.post(u.drive, "letters", api.Message{To: []string{fmt.Sprintf("client%d@example.net", i)}, Files: []string{offer.ID}})
 	}
 	link := must.Value[api.ShareResponse](b)(u.cluster.Node(0).Admin().Share(u.ctx, api.ShareRequest{Account: pageAddress, File: offer.ID}))
-	time.Sleep(10 * time.Second) // the preview is prepared meanwhile
+	u.eventually("5", func() string { // the PDF, the page count, the first page in two sizes, and the thumbnail
+		prepared, _ := filepath.Glob(filepath.Join(u.cluster.Host(0).Config().Dir, "store", "read-cache", "*"))
+		return fmt.Sprint(len(prepared))
+	})
 
 	u.resize(390)
 	samples := map[string][]float64{}
