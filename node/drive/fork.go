@@ -87,6 +87,11 @@ func versionsOfFork(tx authz.Reader, id authz.FileID, source fileRecord, roots [
 		versions = append(versions, v)
 	}
 
+	// If the mailed content was saved or restored again, its root leads to that later version.
+	if v, err := loadVersion(tx, id, newest.mailed); err == nil && slices.ContainsFunc(roots, v.Root.Equals) {
+		v.mailed = 0
+		versions = append(versions, v)
+	}
 	if newest.mailed != 0 {
 		slices.SortFunc(versions, func(a, b Version) int { return cmp.Compare(a.Number, b.Number) })
 	}
