@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
+	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
@@ -120,12 +121,14 @@ func (r *replay) setMembers(ctx context.Context) error {
 			return err
 		}
 	}
+	// Files that a later step deletes can still be shared with a removed group. If it stayed, it would hide a newer one of its name.
 	for _, name := range removedGroups {
-		err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
-			if !drivetree.GroupHasShares(tx, name) {
-				drivetree.DropGroup(tx, name)
+		err := paging.UpdateUntilDone(ctx, r.ledger.Update, func(tx *replication.Tx) (more bool, err error) {
+			if drivetree.GroupHasShares(tx, name) {
+				return true, drivetree.DropGroupShare(tx, name)
 			}
-			return nil
+			drivetree.DropGroup(tx, name)
+			return false, nil
 		})
 		if err != nil {
 			return err
