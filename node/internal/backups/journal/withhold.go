@@ -26,7 +26,7 @@ func (p *planner) findOlderVersions() {
 		kept, hasLostVersions := p.keptVersions[id]
 		pruned := hasLostVersions && kept < len(remaining)
 		if e, found := p.findEntry(id); found && len(remaining) > 0 && (outdated || pruned) {
-			p.olderFiles[id] = e.Drive
+			p.olderFiles[id] = []authz.AccountID{e.Drive}
 		}
 	}
 }
@@ -93,10 +93,12 @@ func (r *replay) withholdMembers(context.Context) error {
 }
 
 func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
-	seen := map[[2]authz.AccountID]bool{}
+	seen := map[string]bool{} // by the origins and the folder
 	for _, id := range slices.Sorted(maps.Keys(r.olderFiles)) {
-		origin := r.olderFiles[id]
-		origins := append(slices.Clone(r.inheritedFrom[origin]), origin)
+		var origins []authz.AccountID
+		for _, origin := range r.olderFiles[id] {
+			origins = append(append(origins, r.inheritedFrom[origin]...), origin)
+		}
 		file, err := drivetree.FindAny(tx, id)
 		if err != nil {
 			return nil, err
@@ -108,8 +110,8 @@ func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
 		name := fmt.Sprintf("the file %q (%s)", file.Name, id)
 		shares = append(shares, olderShare{name: name, origins: origins, grantees: grantees, line: r.sharedFileStates[id]})
 
-		for id := file.Drive; isSharedFolder(tx, string(id)) && !seen[[2]authz.AccountID{origin, id}]; {
-			seen[[2]authz.AccountID{origin, id}] = true
+		for id := file.Drive; isSharedFolder(tx, string(id)) && !seen[fmt.Sprint(origins, id)]; {
+			seen[fmt.Sprint(origins, id)] = true
 			folder, folderErr := drivetree.LoadShared(tx, id)
 			grantees, err := drivetree.Grantees(tx, id)
 			if err := errors.Join(folderErr, err); err != nil {
