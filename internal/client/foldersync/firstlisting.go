@@ -16,9 +16,8 @@ import (
 )
 
 // This file is the mount's interface to the first listing, the phase in which a new backing folder receives the names
-// of the whole drive. A folder is complete once it has an entry for each of its names in the drive. The mount must not
-// change a folder before that, and can only list it with the help of an index (folderindex.go). The engine's side is in
-// ondemand.go.
+// of the whole drive. A folder is complete once it has an entry for each of its names in the drive. Before that, the mount
+// can only use it with the help of an index (folderindex.go). The engine's side is in ondemand.go.
 
 const (
 	// completeDirName is the directory in .valise that has an empty file for each folder that is known to be complete.
@@ -43,6 +42,11 @@ type folderRequest struct {
 	indexed chan struct{} // closed when the folder has an index
 	done    chan struct{}
 	err     error // valid once done is closed
+
+	// wanted holds the indexed names that programs are waiting for. Each channel is closed when its name has left the index.
+	// It is guarded by firstListing.mu.
+	wanted    map[string]chan struct{}
+	wantsMore atomic.Bool // a name was added since the engine last checked
 }
 
 // request returns the open request for a folder, or a new one.
@@ -53,7 +57,9 @@ func (l *firstListing) request(folder localfs.Identity) *folderRequest {
 		l.requests = map[localfs.Identity]*folderRequest{}
 	}
 	if l.requests[folder] == nil {
-		l.requests[folder] = &folderRequest{folder: folder, indexed: make(chan struct{}), done: make(chan struct{})}
+		l.requests[folder] = &folderRequest{
+			folder: folder, indexed: make(chan struct{}), done: make(chan struct{}), wanted: map[string]chan struct{}{},
+		}
 	}
 	return l.requests[folder]
 }
@@ -117,6 +123,19 @@ func (v *Virtual) AwaitNames(ctx context.Context, folder localfs.Identity) error
 		return nil
 	}
 	return v.await(ctx, r, r.indexed)
+}
+
+// AwaitEntry is like AwaitComplete, but also returns once the folder has an index that lacks name. The engine creates an indexed
+// entry that is awaited before all others.
+func (v *Virtual) AwaitEntry(ctx context.Context, folder localfs.Identity, name string) error {
+	if err := v.AwaitNames(ctx, folder); err != nil {
+		return err
+	}
+	r := v.listing.request(folder)
+	if created := v.listing.want(r, name); created != nil {
+		return v.await(ctx, r, created)
+	}
+	return nil
 }
 
 // await waits until a requested folder is complete, or until sufficient is closed.

@@ -1,7 +1,9 @@
 package foldersync
 
 import (
+	"context"
 	"io/fs"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,7 +16,8 @@ import (
 const minIndexSize = 100
 
 // A FolderIndex holds the entries that an incomplete folder is about to receive, sorted by name. It is taken from the
-// saved state, and is never modified. Some of its entries may have been created since.
+// saved state, and is never modified. Some of its entries may have been created since. The mount may change any name that
+// the folder's current index lacks.
 type FolderIndex []IndexEntry
 
 // An IndexEntry describes a file or folder as the engine will create it.
@@ -73,6 +76,61 @@ func (e *engine) publishIndex(r *folderRequest, missing []itemID) {
 	default:
 		close(r.indexed)
 	}
+}
+
+// want returns a channel that is closed when a name has left its folder's index, or nil if the index lacks it already.
+func (l *firstListing) want(r *folderRequest, name string) <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, isIndexed := l.indexes[r.folder].Find(name); !isIndexed {
+		return nil
+	}
+	if r.wanted[name] == nil {
+		r.wanted[name] = make(chan struct{})
+		r.wantsMore.Store(true)
+	}
+	return r.wanted[name]
+}
+
+func (l *firstListing) wantedNames(r *folderRequest) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Keys(r.wanted))
+}
+
+// unindex replaces a folder's index with one that lacks some wanted names.
+func (l *firstListing) unindex(r *folderRequest, names []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index := l.indexes[r.folder]; index != nil {
+		l.indexes[r.folder] = slices.DeleteFunc(slices.Clone(index), func(e IndexEntry) bool { return slices.Contains(names, e.Name) })
+	}
+	for _, name := range names {
+		close(r.wanted[name])
+		delete(r.wanted, name)
+	}
+}
+
+// addWantedEntries starts to create the entries that programs are waiting for, and hands over those that exist.
+func (e *engine) addWantedEntries(ctx context.Context, r *folderRequest, folder itemID) error {
+	var created []string
+	for _, name := range e.Virtual.listing.wantedNames(r) {
+		entries := e.Children(remote, folder, name)
+		if i := slices.IndexFunc(entries, e.isMissing); i >= 0 {
+			e.addEntry(ctx, entries[i])
+		} else {
+			created = append(created, name)
+		}
+	}
+	if len(created) == 0 {
+		return nil
+	}
+	// Save first. After a crash, a change to an entry that the state lacks would look like a conflict.
+	if err := e.saveIfChanged(); err != nil {
+		return err
+	}
+	e.Virtual.listing.unindex(r, created)
+	return nil
 }
 
 func (e *engine) indexEntry(item syncItem) IndexEntry {

@@ -36,8 +36,8 @@ func (e *engine) takeFolderRequests() {
 		e.onDemand.lastOnline = time.Now()
 	}
 	for _, r := range e.Virtual.listing.openRequests() {
-		if _, known := e.onDemand.requested[r]; !known {
-			e.onDemand.requested[r] = nil
+		if missing, known := e.onDemand.requested[r]; r.wantsMore.Swap(false) || !known {
+			e.onDemand.requested[r] = missing
 			e.onDemand.busy = true
 			e.offline.until = time.Time{} // the connection may be back
 		}
@@ -143,6 +143,9 @@ func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete
 	}
 	e.onDemand.requested[r] = missing
 
+	if err := e.addWantedEntries(ctx, r, folder.ID); err != nil {
+		return false, err
+	}
 	for _, id := range missing[:min(len(missing), planBatchSize)] {
 		if d := e.delays[id]; d.length > retryPeriod && e.isDelayed(id) && e.isMissing(id) {
 			return false, fmt.Errorf("create %s: %s", e.displayPath(id), d.reason)

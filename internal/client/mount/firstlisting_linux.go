@@ -15,8 +15,8 @@ import (
 )
 
 // During the first listing of the drive, a folder in the backing folder may be incomplete: it lacks some of the drive's
-// names. An operation that changes a folder first waits here until the sync engine has completed it. One that only reads
-// its entries can also use an index (indexed_linux.go).
+// names. An operation first waits here until the sync engine has created the entries that it changes. One that only reads
+// can use an index instead (indexed_linux.go).
 
 // prepareChange waits until this node has its backing file and, if it is a folder, is complete.
 func (n *node) prepareChange(ctx context.Context) unix.Errno {
@@ -30,6 +30,26 @@ func (n *node) prepareChange(ctx context.Context) unix.Errno {
 	}
 	n.showRealTimes()
 	return 0
+}
+
+// prepareEntryChange waits until the entry name in this folder exists, unless the drive has none.
+func (n *node) prepareEntryChange(ctx context.Context, name string) unix.Errno {
+	if errno := n.awaitBacking(ctx); errno != 0 {
+		return errno
+	}
+	if errno := n.awaitCreated(ctx, n.identity(), n.path(), name); errno != 0 {
+		return errno
+	}
+	n.showRealTimes()
+	return 0
+}
+
+// awaitCreated waits until the sync engine has created one entry of the folder at relPath, or has found that there is none.
+func (fsys *fileSystem) awaitCreated(ctx context.Context, folder localfs.Identity, relPath, name string) unix.Errno {
+	if fsys.virtual.IsComplete(folder) {
+		return 0
+	}
+	return fsys.awaitEngine(ctx, relPath, func(ctx context.Context) error { return fsys.virtual.AwaitEntry(ctx, folder, name) })
 }
 
 // awaitNames waits until this folder's names are known. It returns their index, or nil if the folder is complete.
@@ -118,13 +138,14 @@ func (fsys *fileSystem) awaitEntry(ctx context.Context, dirFD int, relPath strin
 	return nil
 }
 
-// awaitRename waits for the folders on which a rename depends. A folder that is replaced must really be empty. One that
+// awaitRename waits for the entries on which a rename depends. A folder that is replaced must really be empty. One that
 // gets another parent may enter or leave a shared folder, and the sync then moves only the files that exist locally.
 func (n *node) awaitRename(ctx context.Context, name string, to *node, newName string, flags uint32) unix.Errno {
-	for _, parent := range []*node{n, to} {
-		if errno := parent.prepareChange(ctx); errno != 0 {
-			return errno
-		}
+	if errno := n.prepareEntryChange(ctx, name); errno != 0 {
+		return errno
+	}
+	if errno := to.prepareEntryChange(ctx, newName); errno != 0 {
+		return errno
 	}
 	changesParent := n.identity() != to.identity()
 	if changesParent {

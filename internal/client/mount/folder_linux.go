@@ -65,13 +65,13 @@ func (n *node) knownChild(name string) *node {
 	return child
 }
 
-// withDirFD calls fn with this folder's descriptor, so that it can change the entry name. It first waits until the
-// folder is complete. The .valise directory is protected.
+// withDirFD calls fn with this folder's descriptor, so that it can change the entry name. It first waits for the sync
+// engine to create that entry. The .valise directory is protected.
 func (n *node) withDirFD(ctx context.Context, name string, fn func(dirFD int) error) unix.Errno {
 	if n.isMetaDir(name) {
 		return unix.EPERM
 	}
-	if errno := n.prepareChange(ctx); errno != 0 {
+	if errno := n.prepareEntryChange(ctx, name); errno != 0 {
 		return errno
 	}
 	return withPinned(n.pin, fn)

@@ -77,7 +77,7 @@ func (n *node) awaitBacking(ctx context.Context) unix.Errno {
 	if n.indexed == nil {
 		return 0
 	}
-	if errno := n.awaitFolder(ctx, n.indexed.folder, path.Dir(n.path())); errno != 0 {
+	if errno := n.awaitCreated(ctx, n.indexed.folder, path.Dir(n.path()), n.indexed.Name); errno != 0 {
 		return errno
 	}
 	if n.backingID.Load() != nil {

@@ -104,6 +104,11 @@ func measureMount(b *testing.B, binary string, drive *driveapi.Client, script st
 	times["until-10000-listed"] = time.Since(launched)
 	readFirstBytes(b, disk+"many/Invoice 9999", 1)
 	times["until-one-of-10000-read"] = time.Since(launched)
+	must.OK(b, os.WriteFile(disk+"many/.~lock.Invoice 9998#", nil, 0o600))
+	edited := must.Value[*os.File](b)(os.OpenFile(disk+"many/Invoice 9998", os.O_RDWR, 0))
+	times["until-one-of-10000-editable"] = time.Since(launched)
+	must.OK(b, edited.Close())
+	must.OK(b, os.Remove(disk+"many/.~lock.Invoice 9998#"))
 	time.Sleep(time.Second) // both tools let the kernel cache attributes for this long
 	timed("list", func() { listLong(b, disk+"many", "Invoice", 10_000) })
 	timed("1GiB", func() { readFirstBytes(b, disk+"large", 1<<30) })

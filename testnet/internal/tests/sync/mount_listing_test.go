@@ -151,17 +151,45 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 		c.expectOutput("touch -d @1 d/c d/e; stat --cached=never -c %Y d/c d/e", "1 1")
 	},
 
-	"an indexed folder is not changed before it is complete": func(t *testing.T, c *syncClient) {
+	"an indexed entry is not changed before it is created": func(t *testing.T, c *syncClient) {
 		c.startOfflineWithIndex()
 		c.expectErrno(os.WriteFile(c.dir+"/d/b", nil, 0o600), unix.EIO)
-		c.expectErrno(os.WriteFile(c.dir+"/d/new", nil, 0o600), unix.EIO)
 		c.expectErrno(unix.Unlink(c.dir+"/d/b"), unix.EIO)
 		c.expectErrno(unix.Rename(c.dir+"/a", c.dir+"/d/b"), unix.EIO)
 		c.expectErrno(unix.Rmdir(c.dir+"/d"), unix.EIO)
+		c.expectOutput("echo 6 >d/new; touch d/lock; rm d/lock; ls d", "b c e new")
 
 		c.Restore()
-		c.sh("mv d/b d/g; rm d/c; mv d/e e; echo 6 >d/new")
+		c.sh("mv d/b d/g; rm d/c; mv d/e e")
 		c.syncsTo("a=1 d/ d/g=2 d/new=6 e/ e/f=4 empty/ last/ last/z=5")
+	},
+
+	"changes to a large folder that is being created survive a crash": func(t *testing.T, c *syncClient) {
+		const files = 2000
+		c.apply("mkdir empty/sub; put empty/sub/inner 7")
+		c.fillFolder(files)
+		const show = "cat 999 997 new sub/inner; test -e 998 || test -e 996 || echo gone; ls | wc -l"
+		want := fmt.Sprint("999 more 996 8 7 gone ", files)
+		c.start().expectOutput("cd empty; echo more >>999; rm 998; mv 996 997; echo 8 >new; "+show, want)
+		c.stop(os.Kill)
+
+		c.Restore()
+		c.start().waitInSync()
+		c.expectOutput("cd empty; "+show, want)
+		c.expectVersion("empty/999", 2)
+	},
+
+	// The conflict keeps the folder incomplete until the whole drive has been listed.
+	"an entry does not wait for the rest of its folder": func(t *testing.T, c *syncClient) {
+		c.startOfflineWithIndex()
+		c.sh("echo 6 >d/both")
+		c.apply("put d/both 7")
+		c.stallFirstListing(func(*http.Request) {})
+		c.expectOutput("echo 8 >>d/b; mv d/c d/g; cat d/b d/g d/e/f", "2 8 3 4")
+
+		c.Restore()
+		c.waitInSync()
+		c.expectOutput("cat d/both* | grep -o . | sort; cat d/b d/g", "6 7 2 8 3")
 	},
 
 	"a reader does not wait for the placeholders": func(t *testing.T, c *syncClient) {
