@@ -13,9 +13,10 @@ type fileList struct {
 	Rows    []fileRow
 	ClickID string // random; lets repeated clicks on this page count as one download
 
-	lang   web.Lang
-	kinds  preview.Kinds
-	images int
+	lang     web.Lang
+	previews *preview.Previews // nil only if kinds is empty
+	kinds    preview.Kinds
+	images   int
 }
 
 // A fileRow is a file or folder in a fileList.
@@ -28,7 +29,7 @@ type fileRow struct {
 }
 
 func (g *Gateway) newFileList(lang web.Lang, limited bool) *fileList {
-	return &fileList{ClickID: newClickID(limited), lang: lang, kinds: g.previewKinds(limited)}
+	return &fileList{ClickID: newClickID(limited), lang: lang, previews: g.config.Previews, kinds: g.previewKinds(limited)}
 }
 
 func (list *fileList) add(e FolderEntry, page string) {
@@ -42,6 +43,14 @@ func (list *fileList) add(e FolderEntry, page string) {
 		list.images++
 	}
 	list.Rows = append(list.Rows, row)
+}
+
+// addSent adds a file of a message. Unlike a folder's entry, it may have a prepared thumbnail.
+func (list *fileList) addSent(f LandingFile, page string) {
+	list.add(entryOf(f), page)
+	if len(list.kinds.Thumbnails) > 0 && !f.Folder && list.previews.HasOfficeThumbnail(f.CID, f.Name) {
+		list.Rows[len(list.Rows)-1].Thumbnail = page + thumbnailQuery
+	}
 }
 
 // IsGallery reports whether the list has mostly images, and is shown as a grid.

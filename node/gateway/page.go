@@ -299,7 +299,7 @@ func (g *Gateway) landingPage(w http.ResponseWriter, r *http.Request, l link, la
 
 	var total int64
 	for _, f := range sortedByName(landing.Files) {
-		view.List.add(entryOf(f), g.prefix+linktypes.FilePath(f.CID, l.token, f.Name))
+		view.List.addSent(f, g.prefix+linktypes.FilePath(f.CID, l.token, f.Name))
 		total += f.Size
 	}
 	view.Size = lang.Size(total)

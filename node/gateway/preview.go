@@ -25,6 +25,8 @@ const (
 	// maxGalleryPages limits the pages of a folder that are searched for a file's neighbours.
 	maxGalleryPages = 5
 
+	thumbnailQuery = "?preview=thumbnail"
+
 	// blankImage lets the file's icon show through if there is no thumbnail.
 	blankImage = `<svg xmlns="http://www.w3.org/2000/svg"/>`
 	// fileIcon replaces a photo, a poster or a page that is damaged or enormous.
@@ -65,7 +67,7 @@ func thumbnailURL(kinds preview.Kinds, name, page string) string {
 	if !slices.Contains(kinds.Thumbnails, preview.Extension(name)) {
 		return ""
 	}
-	return page + "?preview=thumbnail"
+	return page + thumbnailQuery
 }
 
 func (g *Gateway) previewOf(req Request, opened *Opened) previewView {

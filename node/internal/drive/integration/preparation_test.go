@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/preparation"
 	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/internal/storage/blobs"
 )
 
 func TestMailedFileGetsAPreviewUntilItIsDeleted(t *testing.T) {
@@ -21,11 +22,20 @@ func TestMailedFileGetsAPreviewUntilItIsDeleted(t *testing.T) {
 	ann := nodetest.NewEmployee(t, n, "ann")
 	store := preparation.Store{Cluster: n.Cluster, Blobs: n.Blobs}
 	width := 0
-	share := func(adjust func(*links.Sharing)) (file, root string) {
+	newPhoto := func() links.Sharing {
 		var photo strings.Builder
 		width++
 		must.OK(t, png.Encode(&photo, image.NewGray(image.Rect(0, 0, width, 1))))
-		s := nodetest.PrepareShare(t, n, ann.ID, "photo.png", photo.String())
+		return nodetest.PrepareShare(t, n, ann.ID, "photo.png", photo.String())
+	}
+	slim := func() (root string) {
+		s := newPhoto()
+		m := links.ArchivedMessage{Archived: blobs.Archived{Parts: []int{1}}, ID: s.Sending.ID, From: ann.Address, Files: s.Files}
+		must.OK(t, must.Value[[]error](t)(n.Links.Archive(t.Context(), ann.ID, authz.Address(ann.Address), []links.ArchivedMessage{m}))[0])
+		return s.Files[0].Content.Root.String()
+	}
+	share := func(adjust func(*links.Sharing)) (file, root string) {
+		s := newPhoto()
 		s.Sending.From = authz.Address(ann.Address)
 		s.Sending.MessageID = string(s.Sending.ID)
 		adjust(&s)
@@ -38,7 +48,7 @@ func TestMailedFileGetsAPreviewUntilItIsDeleted(t *testing.T) {
 
 	// The newest message is prepared first, so the others have had their turn when the first one is ready. They are sent again
 	// after a while, because a node that has only just started may not be watching yet.
-	var file, mailed, linked, limited string
+	var file, mailed, linked, limited, slimmed string
 	var sentAt time.Time
 	nodetest.Eventually(t, "the thumbnail", func() bool {
 		if time.Since(sentAt) > 15*time.Second {
@@ -46,11 +56,12 @@ func TestMailedFileGetsAPreviewUntilItIsDeleted(t *testing.T) {
 			file, mailed = share(func(*links.Sharing) {})
 			_, linked = share(func(s *links.Sharing) { s.Sending.MessageID = "" })
 			_, limited = share(func(s *links.Sharing) { s.Terms.MaxDownloads = 1 })
+			slimmed = slim()
 		}
 		return bytes.HasPrefix(thumbnailOf(mailed), []byte("\xff\xd8"))
 	})
-	if thumbnailOf(linked) != nil || thumbnailOf(limited) != nil {
-		t.Error("a file was prepared although it was not mailed, or its link shows no preview")
+	if thumbnailOf(linked) != nil || thumbnailOf(limited) != nil || thumbnailOf(slimmed) != nil {
+		t.Error("a file was prepared although it was not mailed just now, or its link shows no preview")
 	}
 
 	ann.DeleteAndPurge(file)

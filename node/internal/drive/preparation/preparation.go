@@ -1,7 +1,7 @@
-// Package preparation has the previews of mailed files rendered before their recipients ask for them, and stores the results.
+// Package preparation renders the previews of mailed files before their recipients ask for them, and stores the results.
 //
-// Any node can serve a link, so every node that has a replica prepares the file. The work is only a hint: it is not resumed
-// after a restart, and a preview that is missing is rendered on request.
+// Any node can serve a link, so every node prepares the files that have a replica at its site. It fetches none from another
+// site. The work is only a hint: it is not resumed after a restart, and a preview that is missing is rendered on request.
 package preparation
 
 import (
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
@@ -21,7 +22,6 @@ import (
 	"github.com/valise-mail/valise/node/internal/drive/sandbox"
 	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/records"
-	"github.com/valise-mail/valise/node/store"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -31,6 +31,9 @@ const (
 	maxFileSize = 32 << 20 // bytes
 	maxAge      = time.Hour
 	maxAttempts = 3 // visitors interrupt a preparation
+
+	// A message can leave before the last of its replicas exists. Until it is this old, a node checks again for one at its site.
+	maxReplicaDelay = 5 * time.Minute
 
 	// A file waits until no message has been relayed for quietTime, but no longer than maxMailDelay.
 	quietTime    = time.Second
@@ -96,27 +99,37 @@ func (p *Preparer) takeNewest() (key []byte) {
 func (p *Preparer) drain(ctx context.Context) error {
 	lifecycle.Sleep(ctx, quietTime) // a message is recorded before it is relayed
 	for key := p.takeNewest(); key != nil && ctx.Err() == nil; key = p.takeNewest() {
-		files, err := p.filesOf(key)
-		for _, file := range files {
-			lifecycle.Progress(ctx)
-			err = errors.Join(err, p.prepare(ctx, file))
-		}
-		if err != nil {
+		if err := p.prepareMessage(ctx, key); err != nil {
 			p.Cluster.Log.DebugContext(ctx, "cannot prepare a preview", "err", err)
 		}
 	}
 	return nil
 }
 
+var errNoReplica = errors.New("this site has no replica")
+
+func (p *Preparer) prepareMessage(ctx context.Context, key []byte) error {
+	files, age, err := p.filesOf(key)
+	for _, file := range files {
+		lifecycle.Progress(ctx)
+		err = errors.Join(err, p.prepare(ctx, file))
+	}
+	if errors.Is(err, errNoReplica) && age < maxReplicaDelay {
+		time.AfterFunc(max(age, quietTime), func() { p.enqueue(key) })
+	}
+	return err
+}
+
 // filesOf returns the files of a message that has just been sent, if its links can show previews.
-func (p *Preparer) filesOf(key []byte) (files []authz.GrantFile, err error) {
+func (p *Preparer) filesOf(key []byte) (files []authz.GrantFile, age time.Duration, err error) {
 	err = p.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		record, exists := tx.Get(key)
 		if !exists {
 			return nil
 		}
 		sent, err := authz.DecodeSending(record)
-		if err != nil || !sent.OfMessage() || len(sent.By) > 0 || p.Cluster.Now().Sub(sent.Created) > maxAge {
+		age = p.Cluster.Now().Sub(sent.Created)
+		if err != nil || !sent.OfMessage() || len(sent.By) > 0 || age.Abs() > maxAge {
 			return err
 		}
 		for grant, err := range authz.GrantsOfSending(tx, sent.ID) { // each recipient has the same files
@@ -129,14 +142,20 @@ func (p *Preparer) filesOf(key []byte) (files []authz.GrantFile, err error) {
 		}
 		return nil
 	})
-	return files[:min(len(files), maxFiles)], err
+	return files[:min(len(files), maxFiles)], age, err
 }
 
 func (p *Preparer) prepare(ctx context.Context, file authz.GrantFile) error {
 	root, err := cid.Cast(file.Root)
 	render := p.Renderer(file.Name)
-	if err != nil || render == nil || !p.Blobs.ReadCache.Files.Accepting() || !p.hasReplica(root) {
+	if err != nil || render == nil {
 		return err
+	}
+	if !p.isAtThisSite(root) {
+		return errNoReplica
+	}
+	if !p.Blobs.ReadCache.Files.Accepting() {
+		return nil
 	}
 	p.awaitQuietMail(ctx)
 
@@ -144,7 +163,7 @@ func (p *Preparer) prepare(ctx context.Context, file authz.GrantFile) error {
 	if err != nil {
 		return err
 	}
-	content, err := store.OpenFile(ctx, root, key, p.Blobs.Store)
+	content, err := p.Blobs.Open(ctx, root, key)
 	if err != nil {
 		return err
 	}
@@ -158,10 +177,13 @@ func (p *Preparer) prepare(ctx context.Context, file authz.GrantFile) error {
 	return err
 }
 
-func (p *Preparer) hasReplica(root cid.Cid) bool {
-	return records.ViewOr(p.Cluster.Ledger, false, func(tx *replication.Tx) (bool, error) {
-		holders, err := p.Blobs.Copies.Holders(tx, root)
-		return slices.Contains(holders, p.Cluster.Identity.ID), err
+func (p *Preparer) isAtThisSite(root cid.Cid) bool {
+	holders := records.ViewOr(p.Cluster.Ledger, nil, func(tx *replication.Tx) ([]peer.ID, error) {
+		return p.Blobs.Copies.Holders(tx, root)
+	})
+	return slices.ContainsFunc(holders, func(id peer.ID) bool {
+		member, ok := p.Cluster.Members.Find(id)
+		return ok && member.Site == p.Cluster.Site()
 	})
 }
 

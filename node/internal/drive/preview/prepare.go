@@ -38,6 +38,18 @@ func (p *Previews) Preparer(name string) func(context.Context, apitypes.Content)
 	}
 }
 
+// HasOfficeThumbnail reports whether a file is an office document whose thumbnail has been prepared. Lists show no others,
+// because converting them would take too long.
+func (p *Previews) HasOfficeThumbnail(cid, name string) bool {
+	extension := Extension(name)
+	return p.config.Store != nil && slices.Contains(officeExts, extension) && p.isPrepared(cid, extension, "thumbnail")
+}
+
+func (p *Previews) isPrepared(cid, extension, form string) bool {
+	_, ok := p.config.Store.Get(cid, formName(extension, form))
+	return ok
+}
+
 // These forms are intermediate results, which cannot be requested.
 const (
 	formPDF   = "pdf"
@@ -71,7 +83,7 @@ func (p *Previews) prepare(ctx context.Context, file apitypes.Content, extension
 	if form == formPDF {
 		return p.prepareOfficeDocument(ctx, file, extension)
 	}
-	if _, isStored := p.config.Store.Get(file.CID, formName(extension, form)); isStored {
+	if p.isPrepared(file.CID, extension, form) {
 		return nil
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
@@ -102,12 +114,16 @@ func (p *Previews) prepare(ctx context.Context, file apitypes.Content, extension
 // prepareOfficeDocument also stores the PDF, from which the other pages are rendered.
 func (p *Previews) prepareOfficeDocument(ctx context.Context, file apitypes.Content, extension string) error {
 	last := firstPageForms[len(firstPageForms)-1]
-	if _, isStored := p.config.Store.Get(file.CID, formName(extension, last)); isStored {
+	if p.isPrepared(file.CID, extension, last) {
 		return nil
 	}
-	pdf, err := convertToPDF(ctx, file, extension)
-	if err != nil {
-		return err
+	pdf, isConverted := p.convertedPDF(file, extension) // by a visitor, or before an interruption
+	if !isConverted {
+		var err error
+		pdf, err = convertToPDF(ctx, file, extension)
+		if err != nil {
+			return err
+		}
 	}
 	p.config.Store.Put(file.CID, formName(extension, formPDF), pdf)
 	for _, form := range firstPageForms {
