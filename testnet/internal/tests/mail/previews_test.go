@@ -58,11 +58,18 @@ func TestPreviewWaitsForTheReplicaOfItsSite(t *testing.T) {
 	})
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
 
-	// Rome learns of the message before it has fetched its replica.
-	cluster.Partition(2)
+	// Rome cannot write its replica until the others have prepared the preview.
+	stall, resume := context.WithCancel(ctx)
+	defer resume()
+	cluster.SetDiskFaults(2, func(_, path string) testnet.DiskOutcome {
+		if strings.HasSuffix(path, ".car") {
+			<-stall.Done()
+		}
+		return testnet.DiskOutcome{}
+	})
 	link := clustertest.SendFile(t, ctx, cluster, 0, user, "photo.png", noisyPhoto(t))
 	awaitPreviews(t, ctx, cluster, link, cluster.Host(0), cluster.Host(1))
-	cluster.Heal()
+	resume()
 	awaitPreviews(t, ctx, cluster, link, cluster.Host(2))
 
 	if hasPreview(cluster.Host(3), link) {
