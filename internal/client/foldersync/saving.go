@@ -59,7 +59,8 @@ func (e *engine) checkNotBeingSaved(dir *localfs.Dir, where place) error {
 	if e.isSetAside(e.claimantOf(where)) || time.Since(e.scanner.setAside[eventOf(dir, where.Name)]) < e.scaled(maxSaveTime) {
 		return &inUseError{errBeingSaved, eventOf(dir, where.Name)}
 	}
-	if e.scanner.foldersWithIgnored[dir.Info.Identity] {
+	// In an incomplete folder of a mount, an editor can lock a document that has yet to be created.
+	if e.scanner.foldersWithIgnored[dir.Info.Identity] && e.Virtual.IsComplete(dir.Info.Identity) {
 		return lockError(dir, e.lockOfMissing(dir, where.Name))
 	}
 	return nil

@@ -170,13 +170,22 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 		c.fillFolder(files)
 		const show = "cat 999 997 new sub/inner; test -e 998 || test -e 996 || echo gone; ls | wc -l"
 		want := fmt.Sprint("999 more 996 8 7 gone ", files)
-		c.start().expectOutput("cd empty; echo more >>999; rm 998; mv 996 997; echo 8 >new; "+show, want)
+		c.start().expectOutput("cd empty; touch .999.swp; echo more >>999; rm 998 .999.swp; mv 996 997; echo 8 >new; "+show, want)
 		c.stop(os.Kill)
 
 		c.Restore()
 		c.start().waitInSync()
 		c.expectOutput("cd empty; "+show, want)
 		c.expectVersion("empty/999", 2)
+	},
+
+	"an editor locks a document before it is created": func(t *testing.T, c *syncClient) {
+		c.startOfflineWithIndex()
+		c.sh("touch d/.~lock.b# d/.c.swp")
+		c.stop(os.Kill)
+		c.Restore()
+		c.start().expectOutput("echo 6 >d/b; cat d/b d/c; rm d/.~lock.b# d/.c.swp", "6 3")
+		c.syncsTo("a=1 d/ d/b=6 d/c=3 d/e/ d/e/f=4 empty/ last/ last/z=5")
 	},
 
 	// The conflict keeps the folder incomplete until the whole drive has been listed.
