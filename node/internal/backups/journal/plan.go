@@ -32,9 +32,8 @@ type plan struct {
 	copies          []survivingCopy
 
 	// olderFiles will show content that they no longer showed at the end. Each maps to the drive that has it in the ledger.
-	// A recreated copy maps to the drives that have its original and its destination.
-	olderFiles map[authz.FileID][]authz.AccountID
-	// inheritedFrom has drivetree.InheritedFrom for each of those drives, before any move.
+	olderFiles map[authz.FileID]authz.AccountID
+	// inheritedFrom has drivetree.InheritedFrom for those drives and for those of foldersToDetach, before any move.
 	inheritedFrom map[authz.AccountID][]authz.AccountID
 	// becomesNested has the foldersToDetach that stay in a shared folder, and whether they are restricted.
 	becomesNested map[authz.FileID]bool
@@ -101,7 +100,7 @@ func newPlanner(tx *replication.Tx, c *changes, now time.Time) *planner {
 	p := &planner{
 		changes: c, tx: tx, now: now,
 		plan: plan{
-			olderFiles:    map[authz.FileID][]authz.AccountID{},
+			olderFiles:    map[authz.FileID]authz.AccountID{},
 			inheritedFrom: map[authz.AccountID][]authz.AccountID{},
 			becomesNested: map[authz.FileID]bool{},
 		},
@@ -125,7 +124,7 @@ func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 	for id, isNewest := range c.undeleted {
 		p.revertedFiles[id] = isNewest
 		if e, found := p.findEntry(id); found && !e.Folder {
-			p.olderFiles[id] = []authz.AccountID{e.Drive}
+			p.olderFiles[id] = e.Drive
 		}
 	}
 	treeMayChange := len(p.locations) > 0 || len(p.becomesShared) > 0 ||
@@ -138,10 +137,11 @@ func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 	}
 	p.planCopies(copiedVersions)
 	p.findOlderVersions()
-	for _, origins := range p.olderFiles {
-		for _, origin := range origins {
-			p.inheritedFrom[origin] = drivetree.InheritedFrom(tx, origin)
-		}
+	for _, origin := range p.olderFiles {
+		p.inheritedFrom[origin] = drivetree.InheritedFrom(tx, origin)
+	}
+	for _, folder := range p.foldersToDetach {
+		p.inheritedFrom[folder.Drive] = drivetree.InheritedFrom(tx, folder.Drive)
 	}
 	return p.plan, p.err
 }
@@ -493,7 +493,7 @@ func (p *planner) planEntry(e drivetree.Entry) (zone, bool) {
 	}
 	if p.mayStay(e, zoneIfUnmoved, final) {
 		if !e.Folder && final.inTrash() && !zoneIfUnmoved.inTrash() {
-			p.olderFiles[e.ID] = []authz.AccountID{e.Drive}
+			p.olderFiles[e.ID] = e.Drive
 		}
 		return p.keepInFolder(e, zoneIfUnmoved), true
 	}

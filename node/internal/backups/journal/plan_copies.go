@@ -58,15 +58,11 @@ func (p *planner) planCopy(
 		id = substitute
 	}
 	planned[id] = true
-	to, _ := p.destination(loc, nil)
 	if final, changed := p.lostVersions[survivor]; id != survivor || changed && final.Content != drive.DigestOf(version.Root) {
 		original, _ := p.findEntry(source)
-		p.olderFiles[id] = []authz.AccountID{original.Drive}
-		// The users of a folder keep their rights, even if it became a shared folder only after the backup.
-		if folder, found := p.findEntry(drivetree.SharedTop(to.Drive)); found {
-			p.olderFiles[id] = append(p.olderFiles[id], folder.Drive)
-		}
+		p.olderFiles[id] = original.Drive
 	}
+	to, _ := p.destination(loc, nil)
 	p.copies = append(p.copies, survivingCopy{id: id, to: to, source: source, version: version.Number})
 }
 

@@ -34,7 +34,7 @@ type replay struct {
 	startIndex  uint64           // the ledger index before the first change
 	detached    []detachedFolder // folders that became shared folders
 
-	olderFiles    map[authz.FileID][]authz.AccountID    // see plan
+	olderFiles    map[authz.FileID]authz.AccountID      // see plan
 	inheritedFrom map[authz.AccountID][]authz.AccountID // see plan
 	outdatedLinks map[string][]authz.FileID             // by grant, the entries that it follows and that changed after the backup
 	lostKept      map[[2]string]bool                    // the grants and file names whose content at a move is not in the backup

@@ -26,7 +26,7 @@ func (p *planner) findOlderVersions() {
 		kept, hasLostVersions := p.keptVersions[id]
 		pruned := hasLostVersions && kept < len(remaining)
 		if e, found := p.findEntry(id); found && len(remaining) > 0 && (outdated || pruned) {
-			p.olderFiles[id] = []authz.AccountID{e.Drive}
+			p.olderFiles[id] = e.Drive
 		}
 	}
 }
@@ -93,12 +93,16 @@ func (r *replay) withholdMembers(context.Context) error {
 }
 
 func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
-	seen := map[string]bool{} // by the origins and the folder
+	// The users of a folder keep their rights, even if it became a shared folder only after the backup.
+	formerDrives := map[authz.AccountID][]authz.AccountID{}
+	for _, folder := range r.detached {
+		formerDrives[folder.drive()] = append(slices.Clone(r.inheritedFrom[folder.Drive]), folder.Drive)
+	}
+
+	seen := map[[2]authz.AccountID]bool{}
 	for _, id := range slices.Sorted(maps.Keys(r.olderFiles)) {
-		var origins []authz.AccountID
-		for _, origin := range r.olderFiles[id] {
-			origins = append(append(origins, r.inheritedFrom[origin]...), origin)
-		}
+		origin := r.olderFiles[id]
+		origins := append(slices.Clone(r.inheritedFrom[origin]), origin)
 		file, err := drivetree.FindAny(tx, id)
 		if err != nil {
 			return nil, err
@@ -110,8 +114,8 @@ func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
 		name := fmt.Sprintf("the file %q (%s)", file.Name, id)
 		shares = append(shares, olderShare{name: name, origins: origins, grantees: grantees, line: r.sharedFileStates[id]})
 
-		for id := file.Drive; isSharedFolder(tx, string(id)) && !seen[fmt.Sprint(origins, id)]; {
-			seen[fmt.Sprint(origins, id)] = true
+		for id := file.Drive; isSharedFolder(tx, string(id)) && !seen[[2]authz.AccountID{origin, id}]; {
+			seen[[2]authz.AccountID{origin, id}] = true
 			folder, folderErr := drivetree.LoadShared(tx, id)
 			grantees, err := drivetree.Grantees(tx, id)
 			if err := errors.Join(folderErr, err); err != nil {
@@ -119,7 +123,7 @@ func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
 			}
 			name := fmt.Sprintf("the shared folder %q (%s)", folder.Name, id)
 			line := r.sharedFolderStates[id]
-			shares = append(shares, olderShare{name: name, origins: origins, grantees: grantees, line: line})
+			shares = append(shares, olderShare{name: name, origins: slices.Concat(origins, formerDrives[id]), grantees: grantees, line: line})
 
 			if folder.Restricted && !r.staysRestricted(folder) {
 				line.Nested.Restricted = true
