@@ -125,8 +125,8 @@ func (v *Virtual) AwaitNames(ctx context.Context, folder localfs.Identity) error
 	return v.await(ctx, r, r.indexed)
 }
 
-// AwaitEntry is like AwaitComplete, but also returns once the folder has an index that lacks name. The engine creates an indexed
-// entry that is awaited before all others.
+// AwaitEntry waits until the mount may change one name in a folder: until the folder is complete, or its index lacks that name.
+// The engine creates the entry before the rest of the folder.
 func (v *Virtual) AwaitEntry(ctx context.Context, folder localfs.Identity, name string) error {
 	if err := v.AwaitNames(ctx, folder); err != nil {
 		return err

@@ -121,7 +121,8 @@ func (r *replay) setMembers(ctx context.Context) error {
 			return err
 		}
 	}
-	// Files that a later step deletes can still be shared with a removed group. If it stayed, it would hide a newer one of its name.
+	// A removed group can still have shares of files that a later step deletes. Drop them too, or the group would remain and hide a
+	// newer group of the same name.
 	for _, name := range removedGroups {
 		err := paging.UpdateUntilDone(ctx, r.ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 			if drivetree.GroupHasShares(tx, name) {

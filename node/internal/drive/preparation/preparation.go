@@ -32,7 +32,7 @@ const (
 	maxAge      = time.Hour
 	maxAttempts = 3 // visitors interrupt a preparation
 
-	// A message can leave before the last of its replicas exists. Until it is this old, a node checks again for one at its site.
+	// A message can be sent before all replicas exist. A node waits this long for a replica to reach its site.
 	maxReplicaDelay = 5 * time.Minute
 
 	// A file waits until no message has been relayed for quietTime, but no longer than maxMailDelay.
