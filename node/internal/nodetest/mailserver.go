@@ -23,7 +23,8 @@ type FakeMailServer struct {
 	To    []string
 	Mails []string
 
-	reject func(command, to string) error
+	reject   func(command, to string) error
+	searched map[string]int // for each address, the number of messages that LastCode has read
 }
 
 // Reject makes the server respond to the commands "RCPT" and "DATA" with the error that reply returns. reply may be nil.
@@ -73,7 +74,7 @@ func startMailServer(t *testing.T, access smtptest.Access) *FakeMailServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fake := &FakeMailServer{Addr: l.Addr().String()}
+	fake := &FakeMailServer{Addr: l.Addr().String(), searched: map[string]int{}}
 	s := smtp.NewServer(smtp.BackendFunc(func(*smtp.Conn) (smtp.Session, error) {
 		return &fakeMailSession{Access: access, server: fake}, nil
 	}))
@@ -114,17 +115,20 @@ func (c *fakeMailSession) Data(r io.Reader) error {
 
 var sixDigits = regexp.MustCompile(`(?m)^    (\d{6})\r?$`)
 
-// LastCode returns the verification code in the last message, which must have been sent to the given address.
-func (s *FakeMailServer) LastCode(t *testing.T, to string) string {
+// LastCode waits for a verification code to the given address that it has not returned yet, and returns the newest.
+// It ignores other messages, because a node sends notices in the background at any time.
+func (s *FakeMailServer) LastCode(t *testing.T, to string) (code string) {
 	t.Helper()
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	if len(s.Mails) == 0 || s.To[len(s.To)-1] != to {
-		t.Fatalf("mails to %q, want one to %s", s.To, to)
-	}
-	found := sixDigits.FindStringSubmatch(s.Mails[len(s.Mails)-1])
-	if found == nil {
-		t.Fatalf("no code in\n%s", s.Mails[len(s.Mails)-1])
-	}
-	return found[1]
+	Eventually(t, "a code to "+to, func() bool {
+		s.Mu.Lock()
+		defer s.Mu.Unlock()
+		for ; s.searched[to] < len(s.Mails); s.searched[to]++ {
+			i := s.searched[to]
+			if found := sixDigits.FindStringSubmatch(s.Mails[i]); found != nil && s.To[i] == to {
+				code = found[1]
+			}
+		}
+		return code != ""
+	})
+	return code
 }

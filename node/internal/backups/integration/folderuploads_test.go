@@ -27,11 +27,6 @@ func TestRestoredFolderLinksServeOnlyTheirOwnUploads(t *testing.T) {
 		link = ann.NewLink(folder.ID, api.Terms{To: []string{address}, AllowUpload: true})
 		page := regexp.MustCompile(`/a/[^/]+/([^/]+).*`).ReplaceAllString(link, "/u/$1")
 		tab := nodetest.NewTab(t, f.Node).Open(page).Do(http.MethodPost, page, url.Values{"do": {"ask"}, "address": {address}})
-		nodetest.Eventually(t, "the code", func() bool {
-			mail.Mu.Lock()
-			defer mail.Mu.Unlock()
-			return len(mail.To) > 0 && mail.To[len(mail.To)-1] == address
-		})
 		tab = tab.Do(http.MethodPost, page, url.Values{"do": {"code"}, "code": {mail.LastCode(t, address)}})
 		tab.Upload("?", "file", []byte("price of "+address)).WantText("received")
 		return link, must.Value[authz.GrantID](t)(authz.ParseGrantID(ann.Link(link).Link))
