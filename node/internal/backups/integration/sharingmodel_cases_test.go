@@ -44,12 +44,27 @@ func TestSharingCaseRestoredVersionChangesNoMessage(t *testing.T) {
 	step("send the draft again", func() { s.submit(ann, "offer", "draft") })
 }
 
-func TestSharingCaseWarnsWhenALinkFollowsAgain(t *testing.T) {
+func TestSharingCaseWarnsWhenALinkFollowsAgain(t *testing.T) { checkFollowsAgainWarning(t, false) }
+
+func TestSharingCaseWarnsWhenALinkInASubfolderFollowsAgain(t *testing.T) {
+	checkFollowsAgainWarning(t, true)
+}
+
+func checkFollowsAgainWarning(t *testing.T, inSubfolder bool) {
 	s, ann, step := newSharingCase(t)
 	bob := s.people[1]
 	team := s.add(nil, "Team", s.employee(ann).NewSharedFolder("Team").ID)
 	team.members[ann] = mayManage
-	plan := s.mustStore(ann, team, "plan")
+	parent := team
+	if inSubfolder {
+		parent = s.add(team, "Plans", s.employee(ann).Apply(api.DriveStep{In: team.id, Make: "Plans"}).ID)
+		cyd := s.people[2]
+		r := api.ShareFolderRequest{Folder: parent.id, Members: []api.FolderMember{folderMember(cyd, mayRead)}}
+		must.OK(t, s.call(ann, "POST shared", r, nil))
+		parent.nested = true
+		parent.members[cyd] = mayRead
+	}
+	plan := s.mustStore(ann, parent, "plan")
 	setBob := func(may permission) {
 		s.preview(ann, apitypes.AccessAction{ID: team.id, Member: new(folderMember(bob, may))})
 		must.OK(t, s.call(ann, "POST shared/"+team.id+"/members", folderMember(bob, may), nil))

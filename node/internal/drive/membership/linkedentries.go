@@ -50,15 +50,16 @@ func entriesLinkedBy(
 	}
 
 	senders = map[authz.AccountID]bool{}
+	drives := withInheritors(tx, shared)
 	for id, accounts := range owners {
-		e, err := drivetree.Find(tx, shared, id)
+		e, err := drivetree.FindAny(tx, id)
 		switch {
-		case id == drivetree.SharedTop(shared):
-			e = driveview.SharedRoot(shared)
-		case errors.Is(err, drivetree.ErrNotFound):
-			continue
-		case err != nil:
+		case drives[authz.AccountID(id)]:
+			e = driveview.SharedRoot(authz.AccountID(id))
+		case err != nil && !errors.Is(err, drivetree.ErrNotFound):
 			return nil, nil, err
+		case !drives[e.Drive]:
+			continue
 		}
 		linked = append(linked, e)
 		for _, account := range accounts {
@@ -68,7 +69,22 @@ func entriesLinkedBy(
 	return linked, senders, nil
 }
 
-// linkedEntries returns the entries of a shared drive that have links in any state, and the owners of those links.
+// withInheritors returns a shared folder and the folders at any depth inside it that inherit its members.
+func withInheritors(tx authz.Reader, shared authz.AccountID) map[authz.AccountID]bool {
+	drives := map[authz.AccountID]bool{}
+	for pending := []authz.AccountID{shared}; len(pending) > 0; pending = pending[1:] {
+		drives[pending[0]] = true
+		for _, id := range drivetree.NestedIn(tx, pending[0]) {
+			if folder, _ := drivetree.Nested(tx, id); folder.Inherits() {
+				pending = append(pending, id)
+			}
+		}
+	}
+	return drives
+}
+
+// linkedEntries returns the entries that have links in any state, and the owners of those links. It searches a shared
+// folder and the folders that inherit its members.
 func linkedEntries(tx authz.Reader, shared authz.AccountID) (linked []drivetree.Entry, senders map[authz.AccountID]bool, err error) {
 	senders = map[authz.AccountID]bool{}
 	addIfLinked := func(e drivetree.Entry) error {
@@ -86,15 +102,17 @@ func linkedEntries(tx authz.Reader, shared authz.AccountID) (linked []drivetree.
 		return nil
 	}
 
-	if err := addIfLinked(driveview.SharedRoot(shared)); err != nil {
-		return nil, nil, err
-	}
-	for e, err := range drivetree.AllEntries(tx, shared) {
-		if err == nil {
-			err = addIfLinked(e)
-		}
-		if err != nil {
+	for id := range withInheritors(tx, shared) {
+		if err := addIfLinked(driveview.SharedRoot(id)); err != nil {
 			return nil, nil, err
+		}
+		for e, err := range drivetree.AllEntries(tx, id) {
+			if err == nil {
+				err = addIfLinked(e)
+			}
+			if err != nil {
+				return nil, nil, err
+			}
 		}
 	}
 	return linked, senders, nil
