@@ -1,6 +1,7 @@
 package links
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
@@ -246,6 +248,9 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 		if err != nil {
 			return err
 		}
+		if f.ExistingID != "" && !f.ExistingRoot.Defined() {
+			entry.file.Name = distinctName(entry.file, files)
+		}
 		s.result.IDs[i] = id
 		s.result.versions[i] = entry.version
 		s.roots[i] = entry.root.String()
@@ -269,6 +274,20 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 		}
 	}
 	return s.issueGrants(tx, s.grants, files)
+}
+
+// distinctName numbers a file's name if another file of its link has the same name and content. The two would otherwise
+// have the same URL, which opens only the first.
+func distinctName(f authz.GrantFile, others []authz.GrantFile) string {
+	for n := 1; ; n++ {
+		name := filename.Numbered(f.Name, n)
+		hasSameURL := func(other authz.GrantFile) bool {
+			return other.File != f.File && other.Name == name && bytes.Equal(other.Root, f.Root)
+		}
+		if !slices.ContainsFunc(others, hasSameURL) {
+			return name
+		}
+	}
 }
 
 // finishShare audits a committed attempt, and returns its links.
