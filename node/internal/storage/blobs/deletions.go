@@ -222,7 +222,9 @@ func DeleteDriveIf(
 			}
 			drive.RefundNested(tx, owner)
 			tx.Delete(drive.SpaceKey(owner))
-			noteSharedFoldersDeleted(tx, owner, at, drivetree.SharedTop(owner))
+			if _, isAccount := tx.Get(authz.AccountKey(owner)); !isAccount {
+				drive.NoteFolderDeleted(tx, drivetree.SharedTop(owner), at)
+			}
 			return onEmpty(tx)
 		})
 		if !errors.Is(err, errFilesLeft) {
@@ -253,28 +255,20 @@ func deleteDriveFiles(
 	})
 }
 
-// deleteFolders deletes a drive's folders and change records in batches.
+// deleteFolders deletes a drive's folders and change records in batches. It writes tombstones, because a backup may have
+// these folders in another drive, or below a folder that has since been shared.
 func deleteFolders(ctx context.Context, ledger Updater, owner authz.AccountID, at time.Time) error {
 	err := paging.UpdateUntilDone(ctx, ledger.Update, func(tx *replication.Tx) (more bool, err error) {
 		folders, more := drivetree.Erase(tx, owner, folderBatchSize)
-		noteSharedFoldersDeleted(tx, owner, at, folders...)
+		for _, id := range folders {
+			drive.NoteFolderDeleted(tx, id, at)
+		}
 		return more, nil
 	})
 	if err != nil {
 		return fmt.Errorf("delete folders of %s: %w", owner, err)
 	}
 	return nil
-}
-
-// noteSharedFoldersDeleted writes tombstones unless owner is an account. A backup from before a folder was shared has it in
-// a user's drive, so a restore would otherwise bring it back.
-func noteSharedFoldersDeleted(tx *replication.Tx, owner authz.AccountID, at time.Time, folders ...authz.FileID) {
-	if _, isAccount := tx.Get(authz.AccountKey(owner)); isAccount {
-		return
-	}
-	for _, id := range folders {
-		drive.NoteFolderDeleted(tx, id, at)
-	}
 }
 
 // nextFiles returns up to fileBatchSize files of a drive.
