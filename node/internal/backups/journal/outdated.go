@@ -102,15 +102,22 @@ func (r *replay) mayRelax(g *authz.Grant, e Entry) bool {
 	return len(r.outdatedLinks[g.ID.String()]) == 0
 }
 
-// pinStoppedLinks keeps links from gaining outdated content that they did not serve in the backup. Later steps may
-// recover it from the trash, or give their sender access again.
-func (r *replay) pinStoppedLinks(ctx context.Context) error {
+// updateOutdatedLinks calls update for each outdated entry that an active link still follows, unless links are open.
+func (r *replay) updateOutdatedLinks(ctx context.Context, update func(*replication.Tx, authz.Grant, authz.GrantFile) error) error {
 	if !r.awaitingJournal {
 		return nil
 	}
 	for link, files := range r.outdatedLinks {
 		for _, id := range files {
-			if err := r.ledger.Update(ctx, func(tx *replication.Tx) error { return r.pinIfStopped(tx, link, id) }); err != nil {
+			err := r.ledger.Update(ctx, func(tx *replication.Tx) error {
+				g, active, err := activeGrant(tx, link)
+				granted, found := grantFile(g, id)
+				if err != nil || !active || !found || !linkstate.FollowsChanges(&g, granted) {
+					return err
+				}
+				return update(tx, g, granted)
+			})
+			if err != nil {
 				return err
 			}
 		}
@@ -118,22 +125,31 @@ func (r *replay) pinStoppedLinks(ctx context.Context) error {
 	return nil
 }
 
-func (r *replay) pinIfStopped(tx *replication.Tx, link string, id authz.FileID) error {
-	g, active, err := activeGrant(tx, link)
-	granted, found := grantFile(g, id)
-	if err != nil || !active || !found || !linkstate.FollowsChanges(&g, granted) {
-		return err
-	}
+// pinStoppedLinks keeps links from gaining outdated content that they did not serve in the backup. Later steps may
+// recover it from the trash, or give their sender access again.
+func (r *replay) pinStoppedLinks(ctx context.Context) error {
+	return r.updateOutdatedLinks(ctx, r.pinIfStopped)
+}
+
+func (r *replay) pinIfStopped(tx *replication.Tx, g authz.Grant, granted authz.GrantFile) error {
 	state, err := linkstate.FileOf(tx, &g, granted)
 	isServed := state.Unavailable == "" && (granted.Mode == authz.Folder || state.Follows || state.EditsWithheld)
 	if err != nil || isServed {
 		return err
 	}
-	_, newest, err := drive.NewestIncludingTrash(tx, id)
+	_, newest, err := drive.NewestIncludingTrash(tx, granted.File)
 	if err == nil && granted.Withdrawn.IsZero() && bytes.Equal(newest.Root.Bytes(), granted.Root) {
 		return nil // the link always offers the version that it was sent with
 	}
-	return authz.PinGrantFile(tx, g.ID, id, r.now, replayReason)
+	return authz.PinGrantFile(tx, g.ID, granted.File, r.now, replayReason)
+}
+
+// revokeWithdrawnContent revokes the links that would fall back to the content that was withdrawn from them before the
+// backup. Their owner had made it the newest version again, but has changed the file since.
+func (r *replay) revokeWithdrawnContent(ctx context.Context) error {
+	return r.updateOutdatedLinks(ctx, func(tx *replication.Tx, g authz.Grant, f authz.GrantFile) error {
+		return r.revokeIfWithdrawnIsNewest(tx, g.ID, f.File)
+	})
 }
 
 // lockReplacedLinks locks the links that would serve content which their owner had replaced. Unlike a revocation, the

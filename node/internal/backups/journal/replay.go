@@ -83,6 +83,7 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		{"close full file requests", r.closeFullRequests},
 		{"separate linked files", r.moveLinks},
 		{"revoke links", r.restrictLinks},
+		{"revoke links to withdrawn content", r.revokeWithdrawnContent},
 		{"remove predecessors from links", r.removeReassignedRecipients},
 		{"finish sharing folders", r.finishHandovers},
 		{"empty deleted groups", r.emptyRemovedGroups},

@@ -187,8 +187,8 @@ func (r *replay) repeatRevocations(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		r.removeLoginSources, r.restrictProviders, r.restorePartners,
 		r.findOutdatedLinks, r.restoreLinkSettings, r.pinStoppedLinks, r.closeFullRequests, r.moveLinks, r.restrictLinks,
-		r.removeReassignedRecipients, r.prepareRestrictions, r.setMembers, r.keepEmptiedFolders, r.restrictAccounts,
-		r.listRevoked, r.recordLostLinks, r.noteKeysAndNodes, r.restoreSlimming,
+		r.revokeWithdrawnContent, r.removeReassignedRecipients, r.prepareRestrictions, r.setMembers, r.keepEmptiedFolders,
+		r.restrictAccounts, r.listRevoked, r.recordLostLinks, r.noteKeysAndNodes, r.restoreSlimming,
 	} {
 		if err := step(ctx); err != nil {
 			return err
