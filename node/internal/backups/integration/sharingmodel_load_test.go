@@ -75,7 +75,11 @@ func (s *sharingModel) loadTree(tx *replication.Tx, tree *modelState) {
 			s.entryByID(string(stored.Shared)).mountedIn[s.userByID(stored.Drive)] = parent
 			continue
 		}
+		isRecreated := s.entryByID(string(stored.ID)) == nil
 		e := s.loadedEntry(stored.Drive, stored.Resource().ID)
+		if isRecreated { // content that an outsider had uploaded keeps its mark
+			e.receivedIn = s.entryByID(string(stored.ReceivedIn))
+		}
 		e.parent = parent
 		e.deleted = false
 		e.trashed = stored.Parent == drivetree.Trash

@@ -22,10 +22,11 @@ type snapshot struct {
 
 type entrySnapshot struct {
 	worldEntry
-	path   []*worldEntry // from the entry up to its drive, or to the trash
-	in     *worldEntry   // its drive
-	live   bool
+	path   []*worldEntry             // from the entry up to its drive, or to the trash
+	in     *worldEntry               // its drive
 	rights map[*worldUser]permission // also of disabled users, and in the trash
+
+	live, liveInDrive bool
 }
 
 func (e entrySnapshot) replacementFor(f *linkedEntry) string {
@@ -46,6 +47,7 @@ func (w *world) snapshot() snapshot {
 	}
 	for _, e := range matching(w.entries, func(e *worldEntry) bool { return !e.deleted }) {
 		copied := entrySnapshot{worldEntry: *e, in: e.drive(), live: e.isLive(), rights: map[*worldUser]permission{}}
+		copied.liveInDrive = e.isLiveInDrive()
 		copied.versions = slices.Clone(e.versions)
 		copied.members = maps.Clone(e.members)
 		for above := e; above != nil && e.isWithin(above); above = above.parent {
@@ -195,7 +197,7 @@ func (r restoreRules) isOutdated(e *worldEntry) bool {
 }
 
 func (r restoreRules) isBackFromTrash(e *worldEntry) bool {
-	return e.isLiveFile() && !r.end.entries[e].live
+	return !e.isFolder() && e.isLiveInDrive() && !r.end.entries[e].liveInDrive
 }
 
 // mayWithhold reports whether a file or a shared folder may lack its new members.

@@ -492,7 +492,7 @@ func (p *planner) planEntry(e drivetree.Entry) (zone, bool) {
 		final.linkedFolders = nil
 	}
 	if p.mayStay(e, zoneIfUnmoved, final) {
-		if !e.Folder && final.inTrash() && !zoneIfUnmoved.inTrash() {
+		if !e.Folder && final.inTrash() && !zoneIfUnmoved.inTrash() && p.keepsAVersion(e.ID) {
 			p.olderFiles[e.ID] = e.Drive
 		}
 		return p.keepInFolder(e, zoneIfUnmoved), true
@@ -502,6 +502,13 @@ func (p *planner) planEntry(e drivetree.Entry) (zone, bool) {
 	to, z := p.destination(loc, intersection(p.findLinkedFoldersInLedger(e), final.linkedFolders))
 	p.moves = append(p.moves, move{id: e.ID, to: to})
 	return z, true
+}
+
+// keepsAVersion is false for a file that the replay deletes, because all of its versions in the ledger were deleted.
+func (p *planner) keepsAVersion(id authz.FileID) bool {
+	_, remaining, err := p.partitionVersions(p.tx, id)
+	p.recordError(err)
+	return len(remaining) > 0
 }
 
 // mayStay reports whether an entry can remain in its folder without gaining readers or being lost.
