@@ -322,13 +322,17 @@ func (f *feed) emitChanges(keys []string, indexes []uint64) error {
 	return nil
 }
 
-// Touched yields the keys under prefix that change during the iteration, coalescing repeated changes. A nil key means
-// that some changes were missed. Unlike Watch, it reads neither values nor the initial state, so it is a cheap
+// Touched yields the keys under prefix that change after the call, coalescing repeated changes. A nil key means that
+// some changes were missed. Unlike Watch, it reads neither values nor the initial state, so it is a cheap
 // notification for many keys. It ends with an error when ctx is done or the ledger closes.
 func (db *DB) Touched(ctx context.Context, prefix []byte) iter.Seq2[[]byte, error] {
 	w := &watcher{prefix: bytes.Clone(prefix), wake: make(chan struct{}, 1), pending: make(map[string]uint64)}
+	db.watchers.add(w)
+	keepWatcher := context.AfterFunc(ctx, func() { db.watchers.remove(w) }) // in case the iteration never starts
 	return func(yield func([]byte, error) bool) {
-		db.watchers.add(w)
+		if isRegistered := keepWatcher(); !isRegistered {
+			db.watchers.add(w)
+		}
 		defer db.watchers.remove(w)
 		for {
 			keys, _, reset := w.take()

@@ -236,6 +236,19 @@ func TestWatchEnds(t *testing.T) {
 	}
 }
 
+func TestTouchedRecordsChangesBeforeTheIteration(t *testing.T) {
+	t.Parallel()
+	tc := newTestCluster(t, nil, "berlin")
+	changes := tc.members[0].db.Touched(tc.ctx(), []byte("a/"))
+	tc.put(0, "a/early", "x")
+	for key, err := range changes {
+		if string(key) != "a/early" || err != nil {
+			t.Errorf("got %q and the error %v, want a/early", key, err)
+		}
+		break
+	}
+}
+
 func BenchmarkWatchersUnconcerned(b *testing.B) {
 	var ws watchers
 	for i := range 64 {

@@ -6,7 +6,6 @@ import (
 	"image/png"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -46,20 +45,12 @@ func TestMailedFileGetsAPreviewUntilItIsDeleted(t *testing.T) {
 		return data
 	}
 
-	// The newest message is prepared first, so the others have had their turn when the first one is ready. They are sent again
-	// after a while, because a node that has only just started may not be watching yet.
-	var file, mailed, linked, limited, slimmed string
-	var sentAt time.Time
-	nodetest.Eventually(t, "the thumbnail", func() bool {
-		if time.Since(sentAt) > 15*time.Second {
-			sentAt = time.Now()
-			file, mailed = share(func(*links.Sharing) {})
-			_, linked = share(func(s *links.Sharing) { s.Sending.MessageID = "" })
-			_, limited = share(func(s *links.Sharing) { s.Terms.MaxDownloads = 1 })
-			slimmed = slim()
-		}
-		return bytes.HasPrefix(thumbnailOf(mailed), []byte("\xff\xd8"))
-	})
+	// The newest message is prepared first, so the others have had their turn when the first one is ready.
+	file, mailed := share(func(*links.Sharing) {})
+	_, linked := share(func(s *links.Sharing) { s.Sending.MessageID = "" })
+	_, limited := share(func(s *links.Sharing) { s.Terms.MaxDownloads = 1 })
+	slimmed := slim()
+	nodetest.Eventually(t, "the thumbnail", func() bool { return bytes.HasPrefix(thumbnailOf(mailed), []byte("\xff\xd8")) })
 	if thumbnailOf(linked) != nil || thumbnailOf(limited) != nil || thumbnailOf(slimmed) != nil {
 		t.Error("a file was prepared although it was not mailed just now, or its link shows no preview")
 	}

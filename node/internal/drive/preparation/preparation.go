@@ -7,6 +7,7 @@ package preparation
 import (
 	"context"
 	"errors"
+	"iter"
 	"log/slog"
 	"slices"
 	"sync"
@@ -56,15 +57,16 @@ type Preparer struct {
 	relayed int64 // at the last check; used only by the job
 }
 
-// Start starts the background tasks.
+// Start starts the background tasks. They see every message that is sent after it returns.
 func (p *Preparer) Start() {
 	p.wake = make(chan struct{}, 1)
-	p.Cluster.Lifecycle.Start("watch sent messages for previews", p.watch)
+	sent := p.Cluster.Ledger.Touched(p.Cluster.Lifecycle.Context(), authz.SendingPrefix())
+	p.Cluster.Lifecycle.Start("watch sent messages for previews", func(ctx context.Context) error { return p.watch(ctx, sent) })
 	p.Cluster.Lifecycle.StartJob(lifecycle.Job{Name: "prepare previews", Wake: p.wake, Level: slog.LevelDebug, Run: p.drain})
 }
 
-func (p *Preparer) watch(ctx context.Context) error {
-	for key, err := range p.Cluster.Ledger.Touched(ctx, authz.SendingPrefix()) {
+func (p *Preparer) watch(ctx context.Context, sent iter.Seq2[[]byte, error]) error {
+	for key, err := range sent {
 		if err != nil {
 			return cluster.WatchEnded(ctx, err)
 		}
