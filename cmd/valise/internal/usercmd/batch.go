@@ -69,7 +69,7 @@ func (c *call) applyBatch(ctx context.Context, steps []api.DriveStep, report fun
 }
 
 // mergeResults adds more to total. Besides the changed entries, a result describes who lost access:
-//   - Links counts the links that stopped working, and To lists their recipients.
+//   - Links counts the links that lost a file, and To lists their recipients.
 //   - MoreLinks means that the count may be incomplete.
 //   - Members lists the affected members of a shared folder.
 func mergeResults(total *api.BatchResult, more api.BatchResult) {
@@ -96,15 +96,15 @@ func (c *call) printLostAccess(result api.BatchResult) {
 		if len(result.To) > 0 {
 			recipients = " (sent to " + strings.Join(result.To, ", ") + ")"
 		}
-		fmt.Fprintf(c.Stderr, "%s working%s. To undo this, run \"valise trash restore\".\n",
-			output.Plural(result.Links, "link stopped", "links stopped"), recipients)
+		fmt.Fprintf(c.Stderr, "It is no longer available through %s%s. To undo this, run \"valise trash restore\".\n",
+			output.Plural(result.Links, "link", "links"), recipients)
 	}
 	if result.Slimmed != nil {
 		fmt.Fprintf(c.Stderr, "This is the only copy of attachments of %s.\n"+
 			"They do not expire in the trash, but their links work only after \"valise trash restore\".\n", result.Slimmed)
 	}
 	if result.MoreLinks {
-		fmt.Fprintln(c.Stderr, "There were too many files to check them all, so more links may have stopped working.")
+		fmt.Fprintln(c.Stderr, "There were too many files to check them all, so more links may be affected.")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/internal/drive/driveview"
 	"github.com/valise-mail/valise/node/internal/links"
+	"github.com/valise-mail/valise/node/internal/links/linkstate"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
 	"github.com/valise-mail/valise/replication"
 )
@@ -57,7 +58,7 @@ func (f *Folders) reportDeletionImpact(
 			if err != nil {
 				return err
 			}
-			if counted[g.ID] || g.Archived || !g.Ended(now).IsZero() {
+			if counted[g.ID] || !linkstate.Shares(&g, id, now) {
 				continue
 			}
 			counted[g.ID] = true

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive"
+	"github.com/valise-mail/valise/node/internal/links"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 )
@@ -282,4 +283,22 @@ func TestVersionsExpireOnTime(t *testing.T) {
 		return nil
 	})
 	wantVersions(5, 3, 2)
+}
+
+func TestDeletionCountsOnlyLinksThatStillHaveTheFile(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	wrong, right := ann.Save("", "wrong.txt", "wrong"), ann.Save("", "right.txt", "right")
+	message := ann.PrepareMail("notes.txt", "notes")
+	message.Files = append(message.Files, links.File{ExistingID: authz.FileID(wrong.ID)}, links.File{ExistingID: authz.FileID(right.ID)})
+	sent := must.Value[links.Shared](t)(n.Links.Share(t.Context(), message))
+	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error {
+		return authz.RevokeGrantFile(tx, sent.Grant, authz.FileID(wrong.ID), n.Now(), "sent by mistake")
+	})
+
+	for id, want := range map[string]int{wrong.ID: 0, right.ID: 1} {
+		deleted := must.Value[api.BatchResult](t)(ann.Client.BatchUpdate(t.Context(), api.DriveStep{Delete: id}))
+		nodetest.WantEqual(t, "the links to "+deleted.Entries[0].Name, deleted.Links, want)
+	}
 }
