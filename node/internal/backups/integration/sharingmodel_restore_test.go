@@ -171,6 +171,10 @@ func (r restoreRules) mayBeLost(x exposure) bool {
 	if hasMoved && x.link.files[0].entry.isFolder() || x.link.password == lostPassword {
 		return true
 	}
+	// A link accepts no replies if all its files were revoked, because their replacements are lost.
+	if !slices.ContainsFunc(x.link.files, func(f *linkedEntry) bool { return !r.end.linked[f].revoked }) {
+		return true
+	}
 	// A restore enables nobody, even an account into which the sender was merged. allowedSettings has judged an expiry.
 	if x.link.sender.disabled || r.isExpired(x.link) {
 		return true

@@ -159,9 +159,23 @@ func downloadLines(tx *replication.Tx, key, _ []byte) ([]Entry, error) {
 	return []Entry{{Downloaded: &count}}, err
 }
 
-func linkMoveLines(_ *replication.Tx, key, value []byte) ([]Entry, error) {
+// linkMoveLines includes the location of the link's new file. A replay creates that file next to the original, which the
+// backup may have in another drive.
+func linkMoveLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 	m, err := drive.DecodeLinkMove(key, value)
-	return []Entry{{LinkMoved: &linkMove{Grant: m.Grant.String(), From: m.From, To: m.To}}}, err
+	if err != nil {
+		return nil, err
+	}
+	moved := Entry{LinkMoved: &linkMove{Grant: m.Grant.String(), From: m.From, To: m.To}}
+	f, _, err := drive.NewestIncludingTrash(tx, m.To)
+	if errors.Is(err, drive.ErrNoFile) {
+		return []Entry{moved}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	location, err := fileLocationLine(tx, f)
+	return []Entry{location, moved}, err
 }
 
 // locationLines returns the location of a file or folder. It skips a file that has never moved or changed: every
@@ -185,6 +199,16 @@ func locationLine(tx authz.Reader, e drivetree.Entry) (Entry, error) {
 	return Entry{Location: new(locationOf(e)), Newest: newest}, err
 }
 
+func fileLocationLine(tx authz.Reader, f drive.File) (Entry, error) {
+	e, err := drivetree.FindAny(tx, f.ID)
+	if errors.Is(err, drivetree.ErrNotFound) { // a new attachment gets its entry a moment later
+		e = drivetree.Entry{ID: f.ID, Drive: f.Account, Parent: drivetree.Attachments}
+	} else if err != nil {
+		return Entry{}, err
+	}
+	return locationLine(tx, e)
+}
+
 func locationOf(e drivetree.Entry) location {
 	return location{
 		ID: e.ID, Drive: e.Drive, Parent: e.Parent, DeletedFrom: e.DeletedFrom, Deleted: e.Deleted,
@@ -203,13 +227,7 @@ func survivorLines(tx *replication.Tx, key, value []byte) ([]Entry, error) {
 	var lines []Entry
 	list := survivors{Content: content, Files: []authz.FileID{}}
 	for _, f := range files {
-		e, err := drivetree.FindAny(tx, f.ID)
-		if errors.Is(err, drivetree.ErrNotFound) { // a new attachment gets its entry a moment later
-			e = drivetree.Entry{ID: f.ID, Drive: f.Account, Parent: drivetree.Attachments}
-		} else if err != nil {
-			return nil, err
-		}
-		line, err := locationLine(tx, e)
+		line, err := fileLocationLine(tx, f)
 		if err != nil {
 			return nil, err
 		}
