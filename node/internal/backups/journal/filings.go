@@ -155,12 +155,11 @@ func (p *planner) isOnlyForLinks(e drivetree.Entry) bool {
 
 // withoutReaders returns the place in LinkOnlyDrive that stands for a final location.
 func (p *planner) withoutReaders(loc drivetree.Location) drivetree.Location {
-	final := p.finalZone(loc)
-	switch {
-	case final.drive == LinkOnlyDrive:
+	if p.finalZone(loc).drive == LinkOnlyDrive {
 		return loc
-	case final.inTrash():
-		return drivetree.Location{Drive: LinkOnlyDrive, Parent: drivetree.Trash, Deleted: final.trashedAt}
+	}
+	if at := p.finalTrashTime(loc); !at.IsZero() {
+		return drivetree.Location{Drive: LinkOnlyDrive, Parent: drivetree.Trash, Deleted: at}
 	}
 	return drivetree.Location{Drive: LinkOnlyDrive, Parent: drivetree.SharedTop(LinkOnlyDrive)}
 }

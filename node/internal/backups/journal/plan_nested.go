@@ -2,6 +2,7 @@ package journal
 
 import (
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/internal/state/drivetree"
@@ -82,6 +83,19 @@ func (p *planner) finalTopZone(id authz.AccountID) zone {
 	z.linkedFolders = p.appendIfLinked(z.linkedFolders, top)
 	p.finalZones[top] = z
 	return z
+}
+
+// finalTrashTime returns when a final location went to the trash, or the zero time. Unlike finalZone, it includes the
+// nested folders around it.
+func (p *planner) finalTrashTime(loc drivetree.Location) time.Time {
+	z := p.finalZone(loc)
+	for seen := map[authz.AccountID]bool{}; !z.inTrash() && !seen[z.drive]; {
+		seen[z.drive] = true
+		if mount, _, isNested := p.finalMount(z.drive); isNested {
+			z = p.finalZone(mount)
+		}
+	}
+	return z.trashedAt
 }
 
 // planDrive is planFolder for the top of a drive.
