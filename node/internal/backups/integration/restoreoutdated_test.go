@@ -8,10 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/types/apitypes"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/replication"
 )
 
 func replayedFiles(links []api.ReplayedLink) string {
@@ -205,4 +208,25 @@ func TestRestoreLocksLinksToReplacedContent(t *testing.T) {
 		nodetest.WantServed(t, linkOn(n, direct), "right")
 		n.Close()
 	}
+}
+
+func TestReplayResumesWhileAReplacedFileIsHalfDeleted(t *testing.T) {
+	t.Parallel()
+	f := nodetest.NewRestoreFixture(t)
+	ann := nodetest.NewEmployee(t, f.Node, "ann")
+	offer := ann.Save("", "offer.txt", "wrong").ID
+	link := ann.NewLink(offer, api.Terms{})
+	f.Backup()
+	replacement := api.PutRequest{Account: ann.Address, Replace: offer}
+	must.Value[api.PutDone](t)(f.Node.Admin().Put(t.Context(), replacement, strings.NewReader("right")))
+	_, journal := f.Journals()
+
+	n := f.Restore(nil)
+	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error { // the first of the transactions that delete a file
+		drive.ResumeDeletion(tx)
+		_, err := drive.Delete(tx, ann.ID, authz.FileID(offer), n.Now(), "an interrupted replay")
+		return err
+	})
+	must.Value[api.ReplayResult](t)(n.Admin().OpenLinks(t.Context(), api.OpenRequest{}, bytes.NewReader(journal)))
+	nodetest.WantEqual(t, "the replaced content is served", nodetest.FetchLink(t, linkOn(n, link)) == "wrong", false)
 }

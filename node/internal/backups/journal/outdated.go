@@ -81,17 +81,35 @@ func (r *replay) findOutdatedLinks(context.Context) error {
 				}
 			}
 		}
-		for _, m := range r.linkMoves {
-			g, _, err := activeGrant(tx, m.Grant)
-			if err != nil {
-				return err
-			}
-			if f, _ := grantFile(g, m.From); entries[m.To] && linkstate.FollowsChanges(&g, f) {
-				r.outdatedLinks[m.Grant] = append(r.outdatedLinks[m.Grant], m.From)
+		return r.findLinksToOutdatedForks(tx, entries)
+	})
+}
+
+// findLinksToOutdatedForks notes the links that the replay will move to an outdated entry, in one or several steps.
+func (r *replay) findLinksToOutdatedForks(tx authz.Reader, outdated map[authz.FileID]bool) error {
+	next := map[linkMove]authz.FileID{} // by grant and origin
+	for _, m := range r.linkMoves {
+		next[linkMove{Grant: m.Grant, From: m.From}] = m.To
+	}
+	for first := range next {
+		g, _, err := activeGrant(tx, first.Grant)
+		if err != nil {
+			return err
+		}
+		if f, found := grantFile(g, first.From); !found || !linkstate.FollowsChanges(&g, f) {
+			continue
+		}
+		m := first
+		for range next { // bounds a cycle
+			if m.From = next[m]; m.From == "" || outdated[m.From] {
+				break
 			}
 		}
-		return nil
-	})
+		if outdated[m.From] {
+			r.outdatedLinks[m.Grant] = append(r.outdatedLinks[m.Grant], first.From)
+		}
+	}
+	return nil
 }
 
 // mayRelax reports whether a link serves the same content as when its edit e was journaled.
@@ -185,11 +203,11 @@ func (r *replay) lockIfReplaced(tx *replication.Tx, link string, replaced map[au
 			continue
 		}
 		served, err := r.servedUntilTheEnd(tx, &g, f)
+		if served || errors.Is(err, drive.ErrNoFile) { // an interrupted replay may have begun to delete it
+			continue
+		}
 		if err != nil {
 			return err
-		}
-		if served {
-			continue
 		}
 		settings := g.Settings()
 		settings.Password = authz.LockedPassword
