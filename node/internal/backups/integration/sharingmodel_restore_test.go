@@ -148,7 +148,7 @@ func (s *sharingModel) restore() {
 		}
 	}
 	for _, f := range filed { // allowedSettings has judged the settings
-		if !f.link.lost && slices.Contains(f.link.files, f) && (f.link.revoked || f.revoked || !f.entry.isLive()) {
+		if !f.link.lost && slices.Contains(f.link.files, f) && !f.hasLostWithdrawnSource() && (f.link.revoked || f.revoked || !f.entry.isLive()) {
 			s.T.Errorf("%s has survived a move, but not the restore", f)
 		}
 	}
@@ -182,9 +182,14 @@ func (r restoreRules) mayBeLost(x exposure) bool {
 	// Links with a withdrawn version, or to a moved or a whole shared folder, or above a nested one, may be revoked.
 	// A raised limit may be reset.
 	return slices.ContainsFunc(x.link.files, func(f *linkedEntry) bool {
-		return f.withdrawn || f.entry.isSharedFolder() || len(r.nestedWithin(f.entry)) > 0 ||
+		return f.withdrawn || f.hasLostWithdrawnSource() || f.entry.isSharedFolder() || len(r.nestedWithin(f.entry)) > 0 ||
 			f.moved && f.entry.isFolder() || f.isUsedUp() || f.link.isFull()
 	})
+}
+
+// hasLostWithdrawnSource reports whether f was passed on from a link that a restore has revoked as a precaution.
+func (f *linkedEntry) hasLostWithdrawnSource() bool {
+	return f.source != nil && f.source.withdrawn && f.source.revoked
 }
 
 // pickJournal returns an export of the revocation journal, or the journal file, which only the first node writes.
