@@ -152,7 +152,7 @@ func (r *replay) pinStoppedLinks(ctx context.Context) error {
 func (r *replay) pinIfStopped(tx *replication.Tx, g authz.Grant, granted authz.GrantFile) error {
 	state, err := linkstate.FileOf(tx, &g, granted)
 	isServed := state.Unavailable == "" && (granted.Mode == authz.Folder || state.Follows || state.EditsWithheld)
-	if err != nil || isServed {
+	if err != nil || isServed && !r.resumesLinksOfSender(tx, &g) {
 		return err
 	}
 	_, newest, err := drive.NewestIncludingTrash(tx, granted.File)
@@ -160,6 +160,21 @@ func (r *replay) pinIfStopped(tx *replication.Tx, g authz.Grant, granted authz.G
 		return nil // the link always offers the version that it was sent with
 	}
 	return authz.PinGrantFile(tx, g.ID, granted.File, r.now, replayReason)
+}
+
+// resumesLinksOfSender reports whether a link's sender is disabled in the backup, but will be merged, or offboarded with
+// their links kept.
+func (r *replay) resumesLinksOfSender(tx authz.Reader, g *authz.Grant) bool {
+	if authz.CheckSender(tx, g) == nil {
+		return false
+	}
+	for _, o := range r.offboardings {
+		if o.Account == g.Account && o.KeepLinks {
+			return true
+		}
+	}
+	_, merged := r.merges[g.Account]
+	return merged
 }
 
 // revokeWithdrawnContent revokes the links that would fall back to the content that was withdrawn from them before the
