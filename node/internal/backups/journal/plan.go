@@ -33,7 +33,8 @@ type plan struct {
 
 	// olderFiles will show content that they no longer showed at the end. Each maps to the drive that has it in the ledger.
 	olderFiles map[authz.FileID]authz.AccountID
-	// inheritedFrom has drivetree.InheritedFrom for those drives and for those of foldersToDetach, before any move.
+	// inheritedFrom has drivetree.InheritedFrom before any move. It covers those drives, those of foldersToDetach, and the
+	// shared folders that have changed.
 	inheritedFrom map[authz.AccountID][]authz.AccountID
 	// becomesNested has the foldersToDetach that stay in a shared folder, and whether they are restricted.
 	becomesNested map[authz.FileID]bool
@@ -142,6 +143,9 @@ func makePlan(tx *replication.Tx, c *changes, now time.Time) (plan, error) {
 	}
 	for _, folder := range p.foldersToDetach {
 		p.inheritedFrom[folder.Drive] = drivetree.InheritedFrom(tx, folder.Drive)
+	}
+	for id := range p.sharedFolderStates {
+		p.inheritedFrom[id] = drivetree.InheritedFrom(tx, id)
 	}
 	return p.plan, p.err
 }

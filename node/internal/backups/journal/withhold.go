@@ -93,7 +93,7 @@ func (r *replay) withholdMembers(context.Context) error {
 }
 
 func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
-	// The users of a folder keep their rights, even if it became a shared folder only after the backup.
+	// The users of a folder keep their rights, even if it was shared or restricted only after the backup.
 	formerDrives := map[authz.AccountID][]authz.AccountID{}
 	for _, folder := range r.detached {
 		formerDrives[folder.drive()] = append(slices.Clone(r.inheritedFrom[folder.Drive]), folder.Drive)
@@ -123,7 +123,8 @@ func (r *replay) olderShares(tx authz.Reader) (shares []olderShare, err error) {
 			}
 			name := fmt.Sprintf("the shared folder %q (%s)", folder.Name, id)
 			line := r.sharedFolderStates[id]
-			shares = append(shares, olderShare{name: name, origins: slices.Concat(origins, formerDrives[id]), grantees: grantees, line: line})
+			earlierReaders := slices.Concat(origins, formerDrives[id], r.inheritedFrom[id])
+			shares = append(shares, olderShare{name: name, origins: earlierReaders, grantees: grantees, line: line})
 
 			if folder.Restricted && !r.staysRestricted(folder) {
 				line.Nested.Restricted = true
