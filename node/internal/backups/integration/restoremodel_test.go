@@ -581,7 +581,13 @@ func (m *model) checkLinksStillWork(scenario string, got, end *modelState) {
 			hasLaterCopy := func(e modelEntry) bool {
 				return !slices.Contains(m.atBackup.files[e.ID].roots, r.root) && slices.Contains(end.files[e.ID].roots, r.root)
 			}
-			if viaThisLink(r) && end.readable[r] && !got.readable[r] && !(isFolder && slices.ContainsFunc(end.entries, hasLaterCopy)) {
+			// A separated file lacks the newest version if it has gained readers. Its links serve the one that was sent.
+			gainedReaders := func(e modelEntry) bool {
+				return hasLaterCopy(e) && got.has(e.ID) && (len(e.members) > 0 || e.Drive != m.atBackup.files[authz.FileID(l.target)].drive)
+			}
+			mayBeLost := isFolder && slices.ContainsFunc(end.entries, hasLaterCopy) ||
+				slices.ContainsFunc(end.entries, gainedReaders) && slices.ContainsFunc(slices.Collect(maps.Keys(got.readable)), viaThisLink)
+			if viaThisLink(r) && end.readable[r] && !got.readable[r] && !mayBeLost {
 				m.T.Errorf("%s: %s served %q at the backup and at the end, but no longer does",
 					scenario, r.reader, m.texts[r.root])
 			}

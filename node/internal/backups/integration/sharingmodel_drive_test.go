@@ -229,6 +229,17 @@ func (s *sharingModel) moveEntry(e *worldEntry) {
 	to := s.pickDestination(func(to *worldEntry) bool { return to.drive() == e.container() && to != e.parent && !to.isWithin(e) })
 	if s.apply(s.pickActor(mayWrite, e), e, api.DriveStep{Move: e.id, In: to.id, Name: s.newName("moved")}) {
 		e.parent = to
+		s.markIfLikeUpload(e)
+	}
+}
+
+// markIfLikeUpload treats a renamed file as received if an earlier upload to a folder above it has the same content.
+func (s *sharingModel) markIfLikeUpload(e *worldEntry) {
+	for _, upload := range s.entries[:slices.Index(s.entries, e)] {
+		isLike := upload.receivedIn != nil && !upload.deleted && !e.isFolder() && slices.Contains(upload.versions, e.newest())
+		if e.receivedIn == nil && isLike && e.isWithin(upload.receivedIn) && upload.drive() == e.drive() && upload.receivedIn.drive() == e.drive() {
+			e.receivedIn = upload.receivedIn
+		}
 	}
 }
 

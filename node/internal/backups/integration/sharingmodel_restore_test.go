@@ -148,7 +148,8 @@ func (s *sharingModel) restore() {
 		}
 	}
 	for _, f := range filed { // allowedSettings has judged the settings
-		if !f.link.lost && slices.Contains(f.link.files, f) && !f.hasLostWithdrawnSource() && (f.link.revoked || f.revoked || !f.entry.isLive()) {
+		mayEnd := f.link.lost || f.link.reassigned || f.hasLostWithdrawnSource()
+		if !mayEnd && slices.Contains(f.link.files, f) && (f.link.revoked || f.revoked || !f.entry.isLive()) {
 			s.T.Errorf("%s has survived a move, but not the restore", f)
 		}
 	}

@@ -86,7 +86,7 @@ type restoreRules struct {
 func (r restoreRules) predict() {
 	for _, u := range r.people {
 		before, existed := r.backup.users[u]
-		u.disabled = u.disabled || before.disabled // a restore enables nobody
+		u.disabled = u.disabled || before.disabled && !u.left // a restore enables nobody, but keeps a leaver's links
 		if !existed {
 			u.left = true
 			u.inGroup = false
