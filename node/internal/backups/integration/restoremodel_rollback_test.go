@@ -93,7 +93,9 @@ func (m *model) checkKept(end *modelState) {
 	regained := map[readAccess]bool{}
 	for id, f := range m.atBackup.files {
 		_, isNested := got.nested[got.files[id].drive]
-		isInTrashedFolder := isNested && !got.files[id].isInOwnTrash() // it is kept with its folder
+		kept := matching(got.entries, func(e modelEntry) bool { return e.ID == id })
+		isParentTrashed := len(kept) > 0 && slices.ContainsFunc(end.entries, func(e modelEntry) bool { return e.ID == kept[0].Parent && e.trashed })
+		isInTrashedFolder := isParentTrashed || isNested && !got.files[id].isInOwnTrash() // it is kept with its folder
 		if !f.expiring && (!got.has(id) || !end.has(id) && got.files[id].expiring && !isInTrashedFolder) {
 			m.T.Errorf("%s: %s is not kept", scenario, f.path)
 		}

@@ -551,6 +551,22 @@ func TestKeepingDeletedFilesExposesNothing(t *testing.T) {
 	}
 }
 
+func TestRollbackKeepsADeletedFileOfAMergedAccount(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	second := nodetest.NewEmployee(t, f.Node, "second")
+	deleted := second.Save("", "deleted", "1")
+	f.Backup()
+	snapshot := f.Snapshot()
+	second.On(f.Node).DeleteAndPurge(deleted.ID)
+	must.OK(t, nodetest.MergeAccounts(t, f.Node, apitypes.MergeRequest{Account: second.Address, Into: f.owner.Address}))
+	f.AddGeneration()
+
+	f.rollBack(snapshot)
+	must.Value[api.ReplayResult](t)(f.Node.Admin().OpenLinks(t.Context(), api.OpenRequest{Lost: true}, nil))
+	f.ann().WantDrive("deleted: 1")
+}
+
 func TestLinksStayClosedIfTheSavedJournalIsMissing(t *testing.T) {
 	t.Parallel()
 	f := newRollbackFixture(t)

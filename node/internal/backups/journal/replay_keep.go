@@ -23,9 +23,7 @@ func (r *replay) cancelDeletions(ctx context.Context) error {
 		return nil
 	}
 	for id := range r.deletedAccounts {
-		if _, merged := r.merges[id]; !merged {
-			r.disableInstead(id)
-		}
+		r.disableInstead(id)
 	}
 	for id := range r.deletedVersions {
 		if err := r.keepVersions(ctx, id); err != nil {
@@ -99,11 +97,7 @@ func (r *replay) keepVersions(ctx context.Context, id authz.FileID) error {
 
 // placeUndeleted sets the final location of a file that was deleted from the drive owner.
 func (p *planner) placeUndeleted(e drivetree.Entry, owner authz.AccountID) {
-	for range p.merges { // the main account may have been merged in turn
-		if m, merged := p.merges[owner]; merged {
-			owner = m.Into
-		}
-	}
+	owner = drivetree.CurrentAccount(p.tx, owner)
 	if to, moved := p.movedOutOfSharedFolder(e, owner); moved {
 		p.locations[e.ID] = to
 	} else if p.finalDrive(e.ID, e.Drive) != owner {
