@@ -18,6 +18,8 @@ type snapshot struct {
 	linked  map[*linkedEntry]linkedEntry
 
 	deletedSince map[*worldEntry][]string // contents; storing one again makes a new version
+
+	deletedReplacements map[string]bool // contents; a later version may have the same one
 }
 
 type entrySnapshot struct {
@@ -40,7 +42,7 @@ func (w *world) snapshot() snapshot {
 	s := snapshot{
 		users: map[*worldUser]worldUser{}, entries: map[*worldEntry]entrySnapshot{},
 		links: map[*worldLink]worldLink{}, linked: map[*linkedEntry]linkedEntry{},
-		deletedSince: map[*worldEntry][]string{},
+		deletedSince: map[*worldEntry][]string{}, deletedReplacements: map[string]bool{},
 	}
 	for _, u := range w.people {
 		s.users[u] = *u
@@ -258,7 +260,8 @@ func (r restoreRules) allowedSettings(l *worldLink) []linkSettings {
 			outdated = outdated || servesOlder
 			mayLock = mayLock || wasReplaced || r.backup.linked[f].entry != f.entry
 			stillOffered := e == f.entry && !f.withdrawn && e.newest() == f.sentText
-			mustLock = mustLock || servesOlder && !stillOffered && wasReplaced && slices.Contains(last.versions, replacement)
+			replacementExists := slices.Contains(last.versions, replacement) && !r.backup.deletedReplacements[replacement]
+			mustLock = mustLock || servesOlder && !stillOffered && wasReplaced && replacementExists
 		}
 	}
 
