@@ -203,7 +203,7 @@ func RemoveMailbox(rw ReadWriter, key MailboxKey) error {
 	}
 	rw.Delete(ownedMailboxKey(m))
 	rw.Delete(idKey(mailboxPrefix, key))
-	return nil
+	return keepReassignment(rw, m)
 }
 
 // allAddresses returns the primary address followed by the aliases.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A reassignment stands in for Mailbox.TakenOver after a restore from a backup that lacks the successor's account.
+// A reassignment stands in for Mailbox.TakenOver if the successor's mailbox was removed, or is not in a restored backup.
 type reassignment struct {
 	Unknown
 	At time.Time `cbor:"1,keyasint"`
@@ -16,7 +16,7 @@ func reassignmentKey(a Address) []byte {
 	return append([]byte(reassignmentPrefix), hash[:]...)
 }
 
-// RecordReassignment records when an address passed to a successor who has no account. Earlier links do not open for it.
+// RecordReassignment records when an address passed to a successor. Earlier links do not open for it.
 func RecordReassignment(rw ReadWriter, a Address, at time.Time) error {
 	return save(rw, reassignmentKey(a), &reassignment{At: utc(at)})
 }
@@ -29,4 +29,16 @@ func LoadReassignment(r Reader, a Address) (time.Time, error) {
 		return LoadReassignment(r, base)
 	}
 	return record.At, err
+}
+
+// keepReassignment records the TakenOver time of a mailbox that is being removed. Older releases stored it nowhere else.
+func keepReassignment(rw ReadWriter, m Mailbox) error {
+	if m.TakenOver.IsZero() {
+		return nil
+	}
+	recorded, err := LoadReassignment(rw, m.Address)
+	if err != nil || !m.TakenOver.After(recorded) {
+		return err
+	}
+	return RecordReassignment(rw, m.Address, m.TakenOver)
 }

@@ -136,6 +136,10 @@ func (a Admin) addAccountWith(
 				predecessor = old
 				mailbox.TakenOver = now
 				adminlog.Record(tx, reassignEvent.Of(old))
+				// The predecessor's line in the revocation journal then has it too, and outlasts this account's.
+				if err := authz.RecordReassignment(tx, address, now); err != nil {
+					return err
+				}
 			}
 		}
 		if err := cmp.Or(authz.AddMailbox(tx, mailbox), provisioning.MarkAdded(tx, account.ID)); err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -177,4 +178,37 @@ func TestUsersWhoHaveNotLeftKeepTheirMemberships(t *testing.T) {
 	if names := nodetest.UnmanagedNames(t, org.n); !slices.Equal(names, []string{"Solo", "Team"}) {
 		t.Errorf("unmanaged folders: %q", names)
 	}
+}
+
+func TestReassignmentOutlastsTheSuccessorsAccount(t *testing.T) {
+	t.Parallel()
+	n, advance := nodetest.NewWithClock(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	nodetest.Offboard(t, ann, nodetest.NewEmployee(t, n, "bob"), api.KeepLinks)
+	sentToAnn := n.Now()
+	advance(time.Hour)
+
+	request := api.AccountRequest{Address: ann.Address, Successor: true}
+	mistake := must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(), request))
+	nodetest.DeleteAccountOf(t, nodetest.Employee{T: t, Node: n, ID: authz.AccountID(mistake.Account), Address: ann.Address})
+	must.Value[api.AccountAdded](t)(n.Admin().AddAccount(t.Context(), request))
+
+	opens := nodetest.ReadLedger(t, n, func(tx *replication.Tx) (bool, error) {
+		return authz.SentToCurrentOwner(tx, authz.Address(ann.Address), sentToAnn), nil
+	})
+	nodetest.WantEqual(t, "the second successor may open the leaver's links", opens, false)
+}
+
+func TestReassignmentByAnOlderReleaseOutlastsTheMailbox(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	box := authz.Mailbox{Address: "sales@example.org", Account: nodetest.NewEmployee(t, n, "bob").ID, TakenOver: n.Now()}
+	nodetest.WriteLedger(t, n, func(tx *replication.Tx) error {
+		return errors.Join(authz.AddMailbox(tx, box), authz.RemoveMailbox(tx, box.Key()))
+	})
+
+	opens := nodetest.ReadLedger(t, n, func(tx *replication.Tx) (bool, error) {
+		return authz.SentToCurrentOwner(tx, box.Address, box.TakenOver.Add(-time.Hour)), nil
+	})
+	nodetest.WantEqual(t, "the address opens earlier links", opens, false)
 }

@@ -379,7 +379,7 @@ func accountStateLines(tx authz.Reader, id authz.AccountID) ([]Entry, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !reassigned.IsZero() { // no successor's line has it
+		if !reassigned.IsZero() { // the successor may have no line
 			state.TakenOver[digest(string(address))] = reassigned
 		}
 	}
