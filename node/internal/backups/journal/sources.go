@@ -61,6 +61,7 @@ func sources() []source {
 		{prefix: drive.FolderTombstonePrefix(), recordLines: deletedFolderLines},
 		{prefix: drive.DeletionPrefix(), recordLines: deletedFileLines},
 		{prefix: authz.AccountPrefix(), recordLines: accountLines},
+		{prefix: authz.ReassignmentPrefix(), recordLines: formerHolderLines, triggerOnly: true},
 		{prefix: authz.ProviderPrefix(), summaryLines: inventoryOf(providers)},
 		{prefix: authz.ProviderPrefix(), recordLines: providerOptionLines},
 		{prefix: authz.DomainPrefix(), summaryLines: inventoryOf(domains)},
@@ -335,6 +336,24 @@ func accountLines(tx *replication.Tx, _, value []byte) ([]Entry, error) {
 		return []Entry{{At: account.Deleted, DeletedAccount: string(account.ID)}}, nil
 	}
 	return accountStateLines(tx, account.ID)
+}
+
+// formerHolderLines returns the states of all accounts with former addresses, because a reassignment names no account.
+func formerHolderLines(tx *replication.Tx, _, _ []byte) (lines []Entry, err error) {
+	for account, err := range authz.Accounts(tx) {
+		if err != nil {
+			return nil, err
+		}
+		if len(account.Former) == 0 {
+			continue
+		}
+		state, err := accountStateLines(tx, account.ID)
+		if err != nil {
+			return nil, err
+		}
+		lines = append(lines, state...)
+	}
+	return lines, nil
 }
 
 // accountStateLines returns the state of an account, or nothing if it is being deleted.
