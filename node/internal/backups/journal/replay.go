@@ -104,6 +104,7 @@ func (r *replay) run(ctx context.Context, cluster string, journal io.Reader) (ap
 		{"delete versions", r.deleteVersions},
 		{"list revoked links", r.listRevoked},
 		{"delete files", r.deleteFiles},
+		{"finish deleting files", r.finishDeletions},
 		{"delete shared folders", r.deleteSharedFolders},
 		{"delete folders", r.deleteFolders},
 		{"delete accounts", r.deleteAccounts},

@@ -158,6 +158,12 @@ func (r *replay) dropVersion(ctx context.Context, id authz.FileID, number uint32
 	})
 }
 
+// finishDeletions completes the deletions that an interrupted replay began. Their space must be refunded before a later
+// step deletes the shared folders around them.
+func (r *replay) finishDeletions(ctx context.Context) error {
+	return blobs.FinishDeletions(ctx, r.ledger)
+}
+
 // deleteFiles deletes the files that the journal lists as deleted. It also records the deletion of files that the
 // backup does not have, so that neither restore-file nor the next restore brings them back from a later backup.
 func (r *replay) deleteFiles(ctx context.Context) error {

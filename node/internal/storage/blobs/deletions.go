@@ -371,8 +371,13 @@ func (c *Collector) FinishDeletions(ctx context.Context) error {
 	if !svc.Cluster.IsLeader() {
 		return nil
 	}
+	return FinishDeletions(ctx, svc.Cluster.Ledger)
+}
+
+// FinishDeletions calls FinishDeletion for each file whose deletion was interrupted.
+func FinishDeletions(ctx context.Context, ledger *replication.DB) error {
 	var pending []authz.FileID
-	err := svc.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err := ledger.View(func(tx *replication.Tx) error {
 		for deletion, err := range drive.Deletions(tx) {
 			if err != nil {
 				return err
@@ -388,7 +393,7 @@ func (c *Collector) FinishDeletions(ctx context.Context) error {
 	}
 
 	for _, id := range pending {
-		if _, err := svc.FinishDeletion(ctx, id); err != nil {
+		if _, err := FinishDeletion(ctx, ledger, id); err != nil {
 			return err
 		}
 	}
