@@ -40,7 +40,7 @@ var table = map[string][]Kind{
 		{"azh", 1, Restored, Unwatched, "time of the last login"},
 		{"azi", 4, Restored, Watched, "login policy"},
 		{"azj", 4, Omitted, Unwatched, "SCIM token"},
-		{"azk", 1, Restored, Unwatched, "address whose successor a restore has lost"},
+		{"azk", 1, Restored, Watched, "time at which an address passed to a successor"},
 	},
 	"replication/copies/internal/records": {
 		{"cl", 1, Dropped, Unwatched, "lost blob"},
