@@ -34,19 +34,24 @@ type lockKeeper struct {
 	conflicts map[string]bool // the files whose holders have yet to be told
 
 	// Only run uses these.
-	requests  map[string]*lockRequest
-	renewedAt time.Time
+	requests     map[string]*lockRequest
+	renewedAt    time.Time
+	retriedAt    time.Time // the files that have got no lock
+	shareChanges int       // at that time
 }
 
 // A lockPlan is the engine's latest decision. The keys are drive IDs.
 type lockPlan struct {
 	wanted map[string]string // the paths
 	held   map[string]int64  // the leases of this folder's locks, as the feed has listed them
+
+	shareChanges int
 }
 
 // A lockRequest is what the keeper has done about one file.
 type lockRequest struct {
-	lease      int64 // 0 if the file needs no lock, or will not get one again until it is reopened
+	lease      int64 // 0 if the file has got no lock
+	isBroken   bool  // a person has ended the lock, and must not have to do that again
 	isReleased bool
 	isUnsure   bool // the request has failed, but may have taken effect
 }
@@ -61,7 +66,7 @@ func newLockKeeper(f *folder, client *driveapi.Client) *lockKeeper {
 func (k *lockKeeper) update(plan lockPlan) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if !maps.Equal(plan.wanted, k.plan.wanted) || !maps.Equal(plan.held, k.plan.held) {
+	if !maps.Equal(plan.wanted, k.plan.wanted) || !maps.Equal(plan.held, k.plan.held) || plan.shareChanges != k.plan.shareChanges {
 		k.plan = plan
 		lifecycle.Wake(k.changed)
 	}
@@ -99,6 +104,12 @@ func (k *lockKeeper) step(ctx context.Context) (isSettled bool) {
 	k.mu.Lock()
 	plan, conflicts := k.plan, maps.Clone(k.conflicts)
 	k.mu.Unlock()
+
+	// An open document may have been shared, or its viewer have become an editor.
+	if plan.shareChanges != k.shareChanges || time.Since(k.retriedAt) > k.scaled(leaseRenewal)/2 {
+		k.shareChanges, k.retriedAt = plan.shareChanges, time.Now()
+		maps.DeleteFunc(k.requests, func(_ string, r *lockRequest) bool { return *r == lockRequest{} })
+	}
 
 	isSettled = true
 	for file, lease := range plan.held {
@@ -148,8 +159,8 @@ func (k *lockKeeper) take(ctx context.Context, file, path string, isListed bool)
 		if listErr != nil || err != nil || isHeld { // the feed is behind
 			return false
 		}
-		if lease.ID == r.lease { // so a person has ended the lock, and must not have to do that again
-			r.lease = 0
+		if lease.ID == r.lease {
+			r.lease, r.isBroken = 0, true
 			k.report(newNotice(i18n.Key("desktop.notice.lock_lost"), "name", path))
 			return true
 		}

@@ -161,7 +161,7 @@ func (e *engine) warnOfOpenDocuments() {
 // chooseLocks wants the lock of each open document, and keeps it until the last save has been uploaded.
 func (e *engine) chooseLocks() {
 	l := &e.locks
-	plan := lockPlan{wanted: map[string]string{}, held: map[string]int64{}}
+	plan := lockPlan{wanted: map[string]string{}, held: map[string]int64{}, shareChanges: l.shareChanges}
 	for driveID, lock := range l.listed {
 		if lease := l.keeper.leaseIn(lock); lease != 0 {
 			plan.held[driveID] = lease

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
@@ -183,4 +184,26 @@ func TestReadOnlyMarksAreRemoved(t *testing.T) {
 	wantModes("after a crash", "440 440")
 	must.OK(t, foldersync.Unsync(t.Context(), m.bob.dir))
 	wantModes("after unsync", "440 660")
+}
+
+func TestOpenDocumentIsLockedOnceItIsShared(t *testing.T) {
+	m := startTeam(t)
+	m.ann.save("mkdir Own; echo 1 >Own/plan; echo 2 >note")
+	var answers atomic.Int32
+	m.ann.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		if strings.HasSuffix(r.URL.Path, "/lock") {
+			defer answers.Add(1)
+		}
+		return pass()
+	})
+	m.ann.openLikeWord("Own/~$plan")
+	m.ann.openLikeWord("~$note")
+	m.ann.waitFor("the requests for locks", func() bool { return answers.Load() >= 2 })
+
+	share(t, m.ann.drive, m.ann.entry("Own").ID)
+	m.ann.waitForHolder("Own/plan", "ann@example.org")
+	change := api.FileMembersChange{Members: []api.FolderMember{{Address: "bob@example.org", Permission: "write"}}}
+	request := driveapi.Request{Method: http.MethodPost, Path: "files/" + m.ann.entry("note").ID + "/members"}
+	must.OK(t, m.ann.drive.Call(t.Context(), request, change, &api.FolderMembers{}))
+	m.ann.waitForHolder("note", "ann@example.org")
 }
