@@ -13,6 +13,7 @@ require (
 	github.com/alexbrainman/sspi v0.0.0-20250919150558-7d374ff0d59e // logging in to a proxy with the Windows login, without cgo
 	github.com/anishathalye/porcupine v1.3.1 // tests: linearizability of the ledger
 	github.com/atotto/clipboard v0.1.4 // the desktop app's "Copy link"
+	github.com/boombuler/barcode v1.2.0 // the QR code for an authenticator app; pquerna/otp needs it too
 	github.com/cloudsoda/go-smb2 v0.0.0-20261105190815-95be04a983b8 // reading a file server's share for "valise import"
 	github.com/cloudsoda/sddl v0.0.0-20261105185302-1c8f96799263 // needed by go-smb2; tests set Windows ACLs with it
 	github.com/cockroachdb/pebble/v2 v2.1.7 // on-disk state, log and block index; tests inject faults through its vfs package
@@ -51,6 +52,7 @@ require (
 	github.com/multiformats/go-multistream v0.6.1 // required by the API of raft, libp2p or Bitswap
 	github.com/pelletier/go-toml/v2 v2.4.3 // strict parsing of the configuration file
 	github.com/pires/go-proxyproto v0.16.0 // the PROXY protocol of load balancers
+	github.com/pquerna/otp v1.5.0 // the codes of authenticator apps
 	github.com/prometheus/client_golang v1.25.0 // /metrics
 	github.com/quic-go/quic-go v0.67.0 // required by the API of raft, libp2p or Bitswap
 	github.com/richardlehane/mscfb v1.0.10 // the container of Outlook messages and older Office files

@@ -12,7 +12,12 @@ func TestGoldenDirectoryRecords(t *testing.T) {
 	t.Parallel()
 	for golden, r := range map[string]record{
 		"a4000101f502f503f5": &LoginPolicy{Provider: true, Passkey: true, AdministratorsOnly: true},
-		"a200010102":         &reassignment{At: time.Unix(2, 0).UTC()},
+		"a2000104f5":         &LoginPolicy{SecondFactor: true},
+		"a5000101616602820141620381" + "5820" + strings.Repeat("00", 32) + "0402": &SecondFactor{
+			ID: "f", Secret: Sealed{Epoch: 1, Box: []byte("b")}, RecoveryCodes: make([][32]byte, 1), Created: time.Unix(2, 0).UTC(),
+		},
+		"a4000101070282010203820304": &totpAttempts{LastStep: 7, New: totpFailures{Count: 1, Last: 2}, Known: totpFailures{Count: 3, Last: 4}},
+		"a200010102":                 &reassignment{At: time.Unix(2, 0).UTC()},
 		"a600010161610302181ff51820f51821f5": &Account{
 			ID: "a", Status: Disabled, Provisioned: true, Deactivated: true, AddressUntrusted: true,
 		},

@@ -47,6 +47,8 @@ import (
 //	a z i                                LoginPolicy
 //	a z j                                hash of the SCIM token (32)
 //	a z k hash(32)                       reassignment, by its address
+//	a z s account                        SecondFactor
+//	a z t account                        totpAttempts
 //
 // Index entries have empty values. Numbers are big-endian, and ^ is the bitwise complement. A recipient is a
 // RecipientHash, or all zeros if no address was verified.
@@ -87,6 +89,8 @@ const (
 	loginPolicyKey          = "azi"
 	scimTokenKey            = "azj"
 	reassignmentPrefix      = "azk"
+	secondFactorPrefix      = "azs"
+	totpAttemptsPrefix      = "azt"
 )
 
 // AccountPrefix returns the key prefix of all accounts, for watching. DecodeAccount decodes the values.

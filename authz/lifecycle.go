@@ -212,6 +212,7 @@ func loadBeingDeleted(r Reader, id AccountID) (Account, error) {
 // *budget.
 func eraseCredentials(rw ReadWriter, id AccountID, budget *int) error {
 	rw.Delete(idKey(passwordPrefix, id))
+	RemoveSecondFactor(rw, id)
 	if err := eraseSecrets(rw, id, budget); err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func checkResettable(r Reader, id AccountID, to Address) error {
 	if err != nil || a.AddressUntrusted {
 		return ErrNoReset
 	}
-	if policy, err := LoadLoginPolicy(r); err != nil || policy.restricts(a) {
+	if policy, err := LoadLoginPolicy(r); err != nil || policy.ForbidsPasswords(a) {
 		return ErrNoReset
 	}
 	for range Passkeys(r, id) {
@@ -93,4 +93,12 @@ func BlockPasswordReset(rw ReadWriter, id AccountID) error {
 	}
 	p.NoReset = true
 	return save(rw, idKey(passwordPrefix, id), &p)
+}
+
+// ResetNeedsCode reports whether an account's invitation works only together with its second factor. That is so if anyone
+// could have requested it.
+func ResetNeedsCode(r Reader, id AccountID) bool {
+	var i Invitation
+	err := load(r, idKey(invitationPrefix, id), &i, "invitation")
+	return (err != nil || i.ResetAddress != "") && HasSecondFactor(r, id)
 }

@@ -108,5 +108,6 @@ func closeAccount(rw ReadWriter, id AccountID) error {
 	}
 
 	rw.Delete(idKey(passwordPrefix, id))
+	RemoveSecondFactor(rw, id)
 	return nil
 }

@@ -62,11 +62,15 @@ func (n *Node) openAuthenticator() error {
 			}
 			n.AuditLog.Record(event)
 		},
+		CodeRejected: func(id authz.AccountID) {
+			n.AuditLog.Record(auditchain.Event{Action: adminlog.CodeRejected, Account: string(id)})
+		},
 		Space: func(tx authz.Reader, id authz.AccountID) (int64, int64, error) {
 			quota, err := blobs.QuotaOf(tx, id)
 			return filerecords.Space(tx, id), quota, err
 		},
 		IsProvisioned:        provisioning.HasUser,
+		SecondFactors:        accounts.SecondFactors{Cluster: c},
 		Directory:            n.LDAP,
 		Provider:             n.Accounts.Provider,
 		Registered:           n.Accounts.Registered,

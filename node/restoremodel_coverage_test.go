@@ -88,6 +88,8 @@ var outsideRestoreModel = map[string]string{
 		admin.SettleLDAP`,
 	"needs a source, so TestImportResumesAfterARestore and TestRestoreKeepsACutOver restore it": `
 		admin.ImportDirectory admin.ImportRecords admin.ImportEntries admin.ImportContent`,
+	"TestRestoreAcceptsNoLoginThatASecondFactorHasRefused restores it": `
+		authz.PutSecondFactor authz.RemoveSecondFactor authz.SpendRecoveryCode authz.StartSecondFactor authz.TryTOTP`,
 	"TestRestoreKeepsMailRules restores it": `
 		admin.ChangeMailRules`,
 	"differs from Purge only for slimmed mail, so TestOriginalSurvivesBackupAndMerge restores it": `

@@ -35,6 +35,7 @@ need msitools msiextract
 need osslsigncode osslsigncode
 need ejabberd ejabberdctl
 need slapd slapd
+need oathtool oathtool
 need ldap-utils ldapadd
 need "samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind" samba
 need acl setfacl

@@ -132,6 +132,7 @@ func statusOf(tx *replication.Tx, account authz.Account) (api.AccountStatus, err
 		return status, err
 	}
 	status.Password = err == nil
+	status.SecondFactor = authz.HasSecondFactor(tx, account.ID)
 	// Count's second argument is an optional filter; nil counts everything.
 	status.Passkeys, err = operator.Count(authz.Passkeys(tx, account.ID), nil)
 	if err != nil {

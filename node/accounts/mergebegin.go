@@ -45,7 +45,8 @@ func beginMerge(tx authz.ReadWriter, m drivetree.Merge, reassign reassignFunc) e
 			return err
 		}
 	}
-	return errors.Join(authz.PutAccount(tx, from), authz.PutAccount(tx, into), extendHold(tx, m))
+	return errors.Join(authz.PutAccount(tx, from), authz.PutAccount(tx, into), extendHold(tx, m),
+		authz.InheritSecondFactor(tx, m.From, m.Into))
 }
 
 // loadBoth returns the accounts of a merge, or authz.ErrGone if the deletion of one has begun.

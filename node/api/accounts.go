@@ -27,7 +27,8 @@ type AccountStatus struct {
 
 	Deactivated bool `json:"deactivated,omitempty"` // disabled by the directory, through SCIM
 
-	Password     bool `json:"password"` // whether a login password is set
+	Password     bool `json:"password"`                // whether a login password is set
+	SecondFactor bool `json:"second_factor,omitempty"` // whether an authenticator app is set up
 	Passkeys     int  `json:"passkeys"`
 	LogIns       int  `json:"logins"`
 	AppPasswords int  `json:"app_passwords"`

@@ -19,7 +19,7 @@ type SCIMStatus struct {
 
 // LoginPolicy restricts how users log in with a browser. In a request, an empty field is left unchanged.
 type LoginPolicy struct {
-	Require string `json:"require,omitempty"` // none, provider, passkey or either
+	Require string `json:"require,omitempty"` // none, second-factor, provider, passkey or either
 	For     string `json:"for,omitempty"`     // everyone or administrators
 }
 

@@ -36,6 +36,11 @@ func (a Admin) LoginPolicy(ctx context.Context, r api.LoginPolicy) (api.LoginPol
 			return errhint.Add(errkind.Invalidf("cannot require provider login: there is no identity provider"),
 				`run "valise provider add" first`)
 		}
+		if policy.SecondFactor {
+			if err := a.Cluster.RequireFormat(replication.Format060, "require a second factor"); err != nil {
+				return err
+			}
+		}
 		described := describePolicy(policy)
 		adminlog.Record(tx, event.WithDetail("require: %s, for: %s", described.Require, described.For))
 		return authz.PutLoginPolicy(tx, policy)
@@ -53,11 +58,12 @@ func hasProvider(tx authz.Reader) bool {
 func changePolicy(p *authz.LoginPolicy, r api.LoginPolicy) error {
 	switch r.Require {
 	case "":
-	case "none", "provider", "passkey", "either":
+	case "none", "second-factor", "provider", "passkey", "either":
+		p.SecondFactor = r.Require == "second-factor"
 		p.Provider = r.Require == "provider" || r.Require == "either"
 		p.Passkey = r.Require == "passkey" || r.Require == "either"
 	default:
-		return errkind.Invalidf("require %q: expected none, provider, passkey or either", r.Require)
+		return errkind.Invalidf("require %q: expected none, second-factor, provider, passkey or either", r.Require)
 	}
 	switch r.For {
 	case "":
@@ -78,6 +84,8 @@ func describePolicy(p authz.LoginPolicy) api.LoginPolicy {
 		described.Require = "provider"
 	case p.Passkey:
 		described.Require = "passkey"
+	case p.SecondFactor:
+		described.Require = "second-factor"
 	}
 	if p.AdministratorsOnly {
 		described.For = "administrators"

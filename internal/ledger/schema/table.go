@@ -42,6 +42,8 @@ var table = map[string][]Kind{
 		{"azj", Omitted, Login, "SCIM token"},
 		{"azk", Restored, Restriction, "time at which an address passed to a successor"},
 		{"azl", Restored, Compared, "link that worked until its file was deleted"},
+		{"azs", Restored, Compared, "second factor"},
+		{"azt", Restored, Ignored, "attempts at a second factor"},
 	},
 	"replication/replicas/internal/records": {
 		{"cl", Dropped, Ignored, "lost blob"},

@@ -185,7 +185,7 @@ const (
 func messageFor(tx *replication.Tx, id authz.AccountID) (message, error) {
 	account, accountErr := authz.LoadAccount(tx, id)
 	policy, policyErr := authz.LoadLoginPolicy(tx)
-	isRestricted := (policy.Provider || policy.Passkey) && (!policy.AdministratorsOnly || account.AdminRoles&authz.Administrator != 0)
+	isRestricted := policy.ForbidsPasswords(account)
 	switch err := cmp.Or(accountErr, policyErr); {
 	case err != nil || !account.CanLogIn():
 		return logIn, cmp.Or(err, authz.ErrDisabled)

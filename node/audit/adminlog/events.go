@@ -39,6 +39,8 @@ const (
 	LoginChanged       = "login.changed"   // a user changed their own credentials
 	LoginRefused       = "login.refused"   // a login failed; only counted
 
+	CodeRejected = "login.code_rejected" // someone passed the first factor, but not the second
+
 	PartnerApproved   = "partner.approved"   // a partner was allowed to read one of our files
 	PartnerDownloaded = "partner.downloaded" // a partner's file was downloaded through this node
 	PartnerRefused    = "partner.refused"    // a partner's request broke the rules of the protocol

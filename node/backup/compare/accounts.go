@@ -99,6 +99,9 @@ func (c *comparison) restrictAccount(tx *replication.Tx, id authz.AccountID) (re
 	if err := c.removeCredentials(tx, account, later, note); err != nil {
 		return nil, err
 	}
+	if err := c.restrictSecondFactor(tx, id, later.ID, note); err != nil {
+		return nil, err
+	}
 	if err := c.compareProvisioning(tx, account, later); err != nil || !account.Suspended && !later.Suspended {
 		return removed, err
 	}
@@ -187,6 +190,18 @@ func (c *comparison) removeCredentials(tx *replication.Tx, account, later authz.
 		return authz.RecordLostLogin(tx, account.ID, digests)
 	}
 	return nil
+}
+
+func (c *comparison) restrictSecondFactor(tx *replication.Tx, id, laterID authz.AccountID, note func(string)) error {
+	later, err := authz.LoadSecondFactor(c.later, laterID)
+	if err != nil {
+		return err
+	}
+	isClosed, err := authz.RestrictSecondFactor(tx, id, later)
+	if isClosed {
+		note(`the second factor; run "valise account invite" to reset it`)
+	}
+	return err
 }
 
 // removeAddresses removes the mailboxes and aliases that no longer belong to the user.

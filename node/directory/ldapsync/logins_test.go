@@ -43,6 +43,8 @@ func testWindowsLogins(t *testing.T, dc *server) {
 		s.logIn("user31", password).WantText("does not allow")
 	}
 
+	s.wantSecondFactorAfter("user34")
+
 	// The domain keeps counting after a reset, so Valise has only one more attempt to give.
 	const fresh = "Fresh-horse-8"
 	for _, name := range []string{"user32", "user33"} {
@@ -57,6 +59,22 @@ func testWindowsLogins(t *testing.T, dc *server) {
 		_, _ = s.LDAP.CheckPassword(t.Context(), authz.AccountID(s.account("user33").Account), "still wrong", false)
 	}
 	dc.run("", "ldapsearch", "-x", "-H", dc.request.URLs[0], "-D", "user33@example.org", "-w", fresh, "-s", "base")
+}
+
+// wantSecondFactorAfter lets a user of the directory set up an app at their login, as a policy demands.
+func (s site) wantSecondFactorAfter(name string) {
+	require := func(method string) {
+		must.Value[api.LoginPolicy](s.t)(s.Admin().LoginPolicy(s.t.Context(), api.LoginPolicy{Require: method}))
+	}
+	require("second-factor")
+	phone := s.logInAs(name).SetUpApp()
+	require("none")
+	s.logIn(name, "wrong").WantText("Incorrect")
+	asked := s.logIn(name, password)
+	nodetest.WantEqual(s.t, "a login with the password alone", asked.IsLoggedIn(), false)
+	nodetest.WantEqual(s.t, "a login with a code", asked.EnterCode(asked.Code(phone, 30*time.Second)).IsLoggedIn(), true)
+	nodetest.AcceptInvitation(s.t, s.Node, name+"@example.org")
+	s.wantLogin(name, true)
 }
 
 func TestOpenLDAPPasswordPolicy(t *testing.T) {
@@ -79,6 +97,7 @@ func TestOpenLDAPPasswordPolicy(t *testing.T) {
 	s.logIn("cyd", password).WantText("Too many attempts")
 	ldap.apply(replace("cn=cyd,BASE", "userPassword", password) + replace("cn=cyd,BASE", "pwdReset"))
 	nodetest.WantEqual(t, "the login after a reset", s.logInAs("cyd").IsLoggedIn(), true)
+	s.wantSecondFactorAfter("cyd")
 
 	ldap.apply(replace("cn=cyd,BASE", "objectClass", "inetOrgPerson") + replace("cn=cyd,BASE", "uid"))
 	s.wantSync("update cyd") // an existing user does not become a contact

@@ -48,6 +48,7 @@ var eventMessages = map[string]i18n.Key{
 	"mail.traced":              "audit.event.mail.traced",
 	"login.begun":              "audit.event.login.begun",
 	"login.changed":            "audit.event.login.changed",
+	"login.code_rejected":      "audit.event.login.code_rejected",
 	"login.refused":            "audit.event.login.refused",
 	"account.added":            "audit.event.account.added",
 	"account.changed":          "audit.event.account.changed",

@@ -184,6 +184,8 @@ export type AccountStatus = {
   password: boolean
   /** bytes; 0: unlimited */
   quota?: number
+  /** whether an authenticator app is set up */
+  second_factor?: boolean
   /** active, suspended, disabled, leaving */
   status: string
   /** bytes */

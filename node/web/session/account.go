@@ -58,6 +58,7 @@ type accountView struct {
 	Filter    string
 	HasFilter bool // there are enough rows to offer a filter
 
+	SecondFactor     secondFactorItem
 	Providers        []providerButton
 	HasPassword      bool
 	PasswordManaged  bool          // by a directory
@@ -87,6 +88,7 @@ var doneMessages = map[string]i18n.Key{
 	"name":        "account.done.name_saved",
 	"language":    "account.done.language_saved",
 	"attachments": "account.done.attach_list_saved",
+	"factor-off":  "account.done.second_factor_off",
 }
 
 func (pages *Pages) showAccount(w http.ResponseWriter, r *http.Request) {
@@ -257,10 +259,10 @@ func (v *accountView) load(
 
 	_, err = authz.LoadPassword(tx, account.ID)
 	v.HasPassword = err == nil
-	if errors.Is(err, authz.ErrNotFound) {
-		err = nil
+	if err != nil && !errors.Is(err, authz.ErrNotFound) {
+		return err
 	}
-	return err
+	return v.loadSecondFactor(tx, account, func(t time.Time) string { return lang.TimeIn(t, zone) })
 }
 
 func (auth *Authenticator) storageSummary(tx authz.Reader, id authz.AccountID, lang i18n.Lang) (string, error) {
@@ -306,6 +308,10 @@ func methodLabel(tx authz.Reader, lang i18n.Lang, method string) string {
 		return lang.T("account.sessions.method.password")
 	case "passkey":
 		return lang.T("account.sessions.method.passkey")
+	case authz.ByTOTP:
+		return lang.T("account.sessions.method.totp")
+	case authz.ByRecoveryCode:
+		return lang.T("account.sessions.method.recovery_code")
 	case "code":
 		return lang.T("account.sessions.method.code")
 	case "invitation":

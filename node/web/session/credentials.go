@@ -16,8 +16,8 @@ type credential struct {
 	revoke func(authz.ReadWriter) error
 }
 
-// credentialsOf lists an account's app passwords, tokens, passkeys and provider identities. Each ID starts with a
-// letter for its kind.
+// credentialsOf lists an account's app passwords, tokens, passkeys and provider identities, and its second factor if the
+// invitation can reset that. Each ID starts with a letter for its kind.
 func credentialsOf(
 	tx authz.Reader, id authz.AccountID, lang i18n.Lang, zone *time.Location,
 ) (credentials []credential, err error) {
@@ -71,7 +71,16 @@ func credentialsOf(
 				return authz.RemoveIdentity(rw, id, hash)
 			})
 	}
-	return credentials, nil
+
+	factor, err := authz.LoadSecondFactor(tx, id)
+	if factor.ID != "" && !authz.ResetNeedsCode(tx, id) {
+		add("s", []byte(factor.ID), lang.T("invitation.credentials.second_factor"), "", lang.TimeIn(factor.Created, zone),
+			func(rw authz.ReadWriter) error {
+				authz.RemoveSecondFactor(rw, id)
+				return nil
+			})
+	}
+	return credentials, err
 }
 
 // revokeCredentials revokes all credentials whose IDs are not in keep, and returns their number.

@@ -27,6 +27,7 @@ type invitationView struct {
 	Kept        map[string]bool // the credentials whose "keep" box is ticked
 
 	PasswordManaged bool // by a directory, so the link only logs the user in
+	NeedsCode       bool // of the second factor, which this invitation does not reset
 }
 
 // invitedAccount verifies the invitation in the request's path, and returns the account and its page.
@@ -39,6 +40,7 @@ func (pages *Pages) invitedAccount(r *http.Request) (id authz.AccountID, v invit
 			return err
 		}
 		v.PasswordManaged = pages.auth.hasDirectoryPassword(tx, id)
+		v.NeedsCode = authz.ResetNeedsCode(tx, id)
 		v.Address, err = firstAddress(tx, id)
 		return err
 	})
@@ -114,9 +116,12 @@ func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	revoked, err := pages.redeemInvitation(w, r, id, v.Address, v.PasswordManaged)
+	revoked, err := pages.redeemInvitation(w, r, id, v)
 	problem := pages.userMessage(pages.langOf(r), err)
+	_, needsSecondStep := errors.AsType[*secondStep](err)
 	switch {
+	case needsSecondStep:
+		pages.finishLogin(w, r, err)
 	case err == nil && v.PasswordManaged:
 		http.Redirect(w, r, "/account", http.StatusSeeOther)
 	case err == nil && revoked > 0:
@@ -137,22 +142,34 @@ func (pages *Pages) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 // keep, and logs the browser in. It uses one transaction, so an invitation works only once. It returns the number
 // of revoked credentials. It sets no password if a directory manages that.
 func (pages *Pages) redeemInvitation(
-	w http.ResponseWriter, r *http.Request, id authz.AccountID, address string, isManaged bool,
+	w http.ResponseWriter, r *http.Request, id authz.AccountID, v invitationView,
 ) (revoked int, err error) {
 	var hash string
-	if !isManaged {
-		hash, err = pages.auth.hashNewPassword(r.Context(), r.PostFormValue("password"), pages.contextWords(address)...)
+	if !v.PasswordManaged {
+		hash, err = pages.auth.hashNewPassword(r.Context(), r.PostFormValue("password"), pages.contextWords(v.Address)...)
+		if err != nil {
+			return 0, err
+		}
+	}
+	method := "invitation"
+	if v.NeedsCode {
+		method, err = pages.auth.spendCode(r, id)
 		if err != nil {
 			return 0, err
 		}
 	}
 
 	now := pages.auth.config.Clock()
-	err = pages.auth.startSession(w, r, authz.NewSecret(), id, "invitation", func(tx authz.ReadWriter) error {
+	var isFactorReset bool
+	err = pages.auth.passFirstFactor(w, r, id, method, func(tx authz.ReadWriter) error {
 		_, err := authz.CheckInvitation(tx, id, authz.ParseSecret(r.PathValue("secret")), now)
 		if err != nil {
 			return err
 		}
+		if authz.ResetNeedsCode(tx, id) && !v.NeedsCode { // this node was behind
+			return authz.ErrWrongCode
+		}
+		hadFactor := authz.HasSecondFactor(tx, id)
 		var noException [32]byte
 		if err := revokeSessions(tx, id, noException, now); err != nil {
 			return err
@@ -161,12 +178,16 @@ func (pages *Pages) redeemInvitation(
 		if err != nil {
 			return err
 		}
-		if isManaged {
+		isFactorReset = hadFactor && !authz.HasSecondFactor(tx, id)
+		if v.PasswordManaged {
 			authz.RemoveInvitation(tx, id)
 			return nil
 		}
 		return authz.SetPassword(tx, authz.Password{Account: id, PHC: hash, Changed: now})
 	})
+	if _, isRedeemed := errors.AsType[*secondStep](err); isFactorReset && (err == nil || isRedeemed) {
+		pages.auth.config.Changed(id, "second-factor/end")
+	}
 	return revoked, err
 }
 

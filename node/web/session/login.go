@@ -9,8 +9,8 @@ import (
 	"github.com/valise-mail/valise/authz"
 )
 
-// logInWithPassword logs a browser in by address and password, and upgrades an outdated hash. See verifyPassword for
-// the errors.
+// logInWithPassword logs a browser in by address and password, and upgrades an outdated hash. See verifyPassword and
+// passFirstFactor for the errors.
 func (auth *Authenticator) logInWithPassword(w http.ResponseWriter, r *http.Request, address, password string) error {
 	verified, err := auth.verifyPassword(r, address, password)
 	if err != nil {
@@ -19,7 +19,7 @@ func (auth *Authenticator) logInWithPassword(w http.ResponseWriter, r *http.Requ
 
 	id := verified.account.ID
 	if verified.inDirectory {
-		return auth.startSession(w, r, authz.NewSecret(), id, "password", nil)
+		return auth.passFirstFactor(w, r, id, "password", func(authz.ReadWriter) error { return nil })
 	}
 	newHash := ""
 	if verified.rehash {
@@ -30,7 +30,7 @@ func (auth *Authenticator) logInWithPassword(w http.ResponseWriter, r *http.Requ
 		}
 	}
 
-	return auth.startSession(w, r, authz.NewSecret(), id, "password", func(tx authz.ReadWriter) error {
+	return auth.passFirstFactor(w, r, id, "password", func(tx authz.ReadWriter) error {
 		// Hashing takes time, so check that the stored hash (PHC) is still the one that was verified.
 		current, err := authz.LoadPassword(tx, id)
 		removed := errors.Is(err, authz.ErrNotFound)

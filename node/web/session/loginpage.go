@@ -90,10 +90,15 @@ func (pages *Pages) logInWithPasskey(w http.ResponseWriter, r *http.Request) {
 	pages.finishLogin(w, r, err)
 }
 
-// finishLogin redirects to the requested page, or shows the form again with the error.
+// finishLogin redirects to the requested page, asks for the second factor, or shows the form again with the error.
 func (pages *Pages) finishLogin(w http.ResponseWriter, r *http.Request, err error) {
+	next := safeRedirectPath(cmp.Or(r.FormValue("next"), pages.Home))
 	if err == nil {
-		http.Redirect(w, r, safeRedirectPath(cmp.Or(r.PostFormValue("next"), pages.Home)), http.StatusSeeOther)
+		http.Redirect(w, r, next, http.StatusSeeOther)
+		return
+	}
+	if step, ok := errors.AsType[*secondStep](err); ok {
+		pages.askForCode(w, r, http.StatusOK, step, secondStepView{Next: next})
 		return
 	}
 

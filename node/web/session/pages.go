@@ -30,7 +30,7 @@ type Pages struct {
 	script       template.HTML
 	csrf         *http.CrossOriginProtection
 
-	login, account, invitation, newSecret, claim, link, welcome, consent, forgot *web.Page
+	login, account, invitation, newSecret, claim, link, welcome, consent, forgot, secondStep *web.Page
 }
 
 // NewPages parses the templates and returns the pages. The organisation's name counts as a weak word in passwords.
@@ -53,6 +53,8 @@ func NewPages(auth *Authenticator, theme *web.Theme, organisation string, lang i
 		"welcome.html":    &pages.welcome,
 		"program.html":    &pages.consent,
 		"forgot.html":     &pages.forgot,
+
+		"secondfactor.html": &pages.secondStep,
 	}
 	for name, page := range templates {
 		var err error
@@ -72,6 +74,7 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("GET /login", pages.showLogin)
 	mux.HandleFunc("POST /login", pages.form(pages.logIn))
 	mux.HandleFunc("POST /login/passkey", pages.form(pages.logInWithPasskey))
+	mux.HandleFunc("POST /login/second-factor", pages.form(pages.finishSecondStep))
 	mux.HandleFunc("POST /logout", pages.form(pages.logOut))
 	mux.HandleFunc("POST /login/code", pages.form(pages.sendConfirmationCode))
 	mux.HandleFunc("POST /login/confirm", pages.form(pages.confirm))
@@ -79,6 +82,7 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 	mux.HandleFunc("POST /invitation/{account}/{secret}", pages.form(pages.acceptInvitation))
 
 	mux.HandleFunc("GET /account", pages.showAccount)
+	mux.HandleFunc("GET /account/second-factor", pages.beginSecondFactor)
 	accountActions := map[string]formAction{
 		"password":          pages.changePassword,
 		"logins/end":        pages.revokeLogIn,
@@ -89,6 +93,8 @@ func (pages *Pages) Mount(mux *http.ServeMux) {
 		"passkeys/end":      pages.removePasskey,
 		"identities":        pages.addIdentity,
 		"identities/end":    pages.removeIdentity,
+		"second-factor/end": pages.removeSecondFactor,
+		"recovery-codes":    pages.replaceRecoveryCodes,
 	}
 	for path, action := range accountActions {
 		mux.HandleFunc("POST /account/"+path, pages.form(pages.accountForm(path, action)))
@@ -313,6 +319,11 @@ var errorMessages = []struct {
 	{authz.ErrProviderRequired, "login.error.requires_provider"},
 	{authz.ErrPasskeyRequired, "login.error.requires_passkey"},
 	{authz.ErrProviderOrPasskeyRequired, "login.error.requires_provider_or_passkey"},
+	{authz.ErrSecondFactorRequired, "second_factor.setup.required"},
+	{authz.ErrWrongCode, "second_factor.error.wrong"},
+	{authz.ErrCodeUsed, "second_factor.error.used"},
+	{errCodesUnavailable, "second_factor.error.unavailable"},
+	{errUpgradePending, "second_factor.error.upgrade"},
 	{errOldPassword, "account.error.wrong_password"},
 	{authz.ErrBadCredentials, "login.error.bad_credentials"},
 	{errLongPassword, "account.error.password_too_long"},

@@ -59,6 +59,9 @@ type Config struct {
 	// Optional hooks. LoggedIn is called with the authentication method after a browser logs in. Changed is called with
 	// the form's path below /account/ after a user changes their account.
 	LoggedIn, Changed func(id authz.AccountID, what string)
+	// CodeRejected is optional. It is called when someone who has passed the first factor fails the second.
+	CodeRejected  func(authz.AccountID)
+	SecondFactors SecondFactors
 	// Space returns an account's usage and quota in bytes; a quota of 0 is unlimited. If it is nil, the account page
 	// shows no usage.
 	Space func(tx authz.Reader, id authz.AccountID) (stored, quota int64, err error)
@@ -128,6 +131,9 @@ func New(c Config) (*Authenticator, error) {
 	}
 	if c.Changed == nil {
 		c.Changed = func(authz.AccountID, string) {}
+	}
+	if c.CodeRejected == nil {
+		c.CodeRejected = func(authz.AccountID) {}
 	}
 	if c.Registered == nil {
 		c.Registered = func(authz.AccountID, string) func(authz.ReadWriter) { return func(authz.ReadWriter) {} }

@@ -130,9 +130,9 @@ func (c *call) printAccount(account api.AccountStatus) error {
 	for _, m := range account.Mailboxes {
 		fmt.Fprintf(c.Advice(), "Mail from:  %s\n", describeMailbox(m))
 	}
-	fmt.Fprintf(c.Stdout, "Login:      password: %s; %s, %s, %s\n",
+	fmt.Fprintf(c.Stdout, "Login:      password: %s; %s, %s, %s; second factor: %s\n",
 		yesNo(account.Password), output.Plural(account.Passkeys, "passkey"),
-		output.Plural(account.LogIns, "login"), output.Plural(account.AppPasswords, "app password"))
+		output.Plural(account.LogIns, "login"), output.Plural(account.AppPasswords, "app password"), yesNo(account.SecondFactor))
 	fmt.Fprintf(c.Stdout, "Storage:    %s\n", formatUsage(account.Space))
 	return nil
 }
@@ -373,8 +373,8 @@ expires after one day or when you create another one. It is a secret, so send it
 through a private channel.
 
 Setting the password logs the account out of all browsers. The user is shown the
-account's other credentials, such as app passwords, and these are revoked unless
-the user chooses to keep them.`,
+account's other credentials, such as app passwords and the second factor, and these
+are revoked unless the user chooses to keep them.`,
 	Examples: `
 valise account invite ann@example.org`,
 	RemovesAccess: true,
