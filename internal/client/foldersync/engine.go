@@ -114,7 +114,8 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		documents:      openDocuments{lockFiles: map[localfs.Event]*lockFile{}, open: map[string]itemID{}},
 		locks: fileLocks{
 			listed: map[string]api.FileLock{}, wanted: map[string]itemID{}, readOnly: map[string]bool{}, warned: map[string]bool{},
-			keeper: newLockKeeper(f, client), marks: map[string]mark{},
+			openedAt: map[localfs.Identity]time.Time{},
+			keeper:   newLockKeeper(f, client), marks: map[string]mark{},
 		},
 		reportedCauses:  map[string][]itemID{},
 		smallQueue:      queue{running: make(chan struct{}, maxSmallRunning), free: maxSmallQueued},

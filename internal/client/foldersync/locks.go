@@ -4,12 +4,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/internal/client/localfs"
-	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -34,7 +32,8 @@ type fileLocks struct {
 	warned   map[string]bool // of the open documents
 	shown    []api.FileLock  // other users' locks on the local files, with their paths; at most maxListed
 
-	warnings map[lockID]func() // on a mount: each tells the user of a lock, once
+	warnings map[lockID]func()              // each tells the user of a lock, once
+	openedAt map[localfs.Identity]time.Time // of the read-only files in a synced folder; zero unless a reader is to be looked for
 
 	keeper *lockKeeper
 	marks  map[string]mark
@@ -44,12 +43,6 @@ type fileLocks struct {
 	reviewedWrites int
 	lastOnline     time.Time
 	wasOffline     bool // in the previous round
-}
-
-// A lockID tells the successive locks of a file apart.
-type lockID struct {
-	file  string
-	since int64
 }
 
 // A lockPosition is api.LockChanges.Position with the time of its response, by the wall clock, which also runs while a laptop sleeps.
@@ -108,7 +101,8 @@ func (e *engine) reviewLocks() {
 	if e.isOnline() {
 		l.lastOnline = now
 	}
-	hasNews := e.reviewDocuments() || e.writes != l.reviewedWrites || !e.isOnline() || l.wasOffline
+	hasReaders := e.noteReaders()
+	hasNews := e.reviewDocuments() || hasReaders || e.writes != l.reviewedWrites || !e.isOnline() || l.wasOffline
 	l.wasOffline = !e.isOnline()
 	if l.isIdle() && len(e.documents.open) == 0 {
 		l.nextReview = time.Time{}
@@ -140,22 +134,6 @@ func (e *engine) isOutdated(item syncItem) bool {
 // hasUnsentSave reports whether a file has changed here, or is in the middle of a save.
 func (e *engine) hasUnsentSave(item syncItem) bool {
 	return item.Has(remote) && (item.ClaimsName() || item.Has(local) && item.On[local].Content != item.Synced.Content)
-}
-
-func (e *engine) warnOfOpenDocuments() {
-	l := &e.locks
-	maps.DeleteFunc(l.warned, func(driveID string, _ bool) bool { return e.documents.open[driveID] == 0 })
-	for driveID, id := range e.documents.open {
-		switch lock, isLocked := l.othersLock(driveID); {
-		case l.warned[driveID]:
-		case isLocked:
-			l.warned[driveID] = true
-			e.report(newNotice(i18n.Key("desktop.notice.locked"), "name", e.displayPath(id), "user", i18n.Printable(lock.By)))
-		case e.isOutdated(e.Get(id)):
-			l.warned[driveID] = true
-			e.report(newNotice(i18n.Key("desktop.notice.outdated"), "name", e.displayPath(id)))
-		}
-	}
 }
 
 // chooseLocks wants the lock of each open document, and keeps it until the last save has been uploaded.
@@ -214,43 +192,21 @@ func (e *engine) chooseReadOnly() {
 		return e.documents.open[driveID] != 0 || time.Since(l.lastOnline) > e.scaled(offlineGrace)
 	})
 
+	warnings := e.readOnlyWarnings(files)
 	if e.Virtual != nil {
-		e.publishLocked(files)
-	} else if isComplete := e.updateMarks(files); !isComplete {
+		e.Virtual.locked.Store(&warnings)
+		return
+	}
+	if isComplete := e.updateMarks(files); !isComplete {
 		l.nextReview = time.Now().Add(e.scaled(time.Second))
 	}
-}
-
-// publishLocked tells a mount which files are read-only.
-func (e *engine) publishLocked(files map[string]syncItem) {
-	locked, warnings := map[localfs.Identity]func(){}, map[lockID]func(){}
-	for driveID, item := range files {
-		lock, isLocked := e.locks.othersLock(driveID)
-		id := lockID{driveID, lock.Since.Unix()}
-		switch warnings[id] = e.locks.warnings[id]; {
-		case !isLocked: // its last save is arriving
-			warnings[id] = func() {}
-		case warnings[id] == nil:
-			notice := newNotice(i18n.Key("desktop.notice.read_only_locked"), "name", e.displayPath(item.ID), "user", i18n.Printable(lock.By))
-			warnings[id] = sync.OnceFunc(func() { e.report(notice) })
-		}
-		locked[item.Disk.Identity] = warnings[id]
-	}
-	e.locks.warnings = warnings
-	e.Virtual.locked.Store(&locked)
+	e.warnReaders(files, warnings)
 }
 
 // IsLocked reports whether a file of a mount is read-only because of another user's lock.
 func (v *Virtual) IsLocked(file localfs.Identity) bool {
 	locked := v.locked.Load()
 	return locked != nil && (*locked)[file] != nil
-}
-
-// WarnIfLocked tells the user who has locked a file that they are opening, once for each lock.
-func (v *Virtual) WarnIfLocked(file localfs.Identity) {
-	if locked := v.locked.Load(); locked != nil && (*locked)[file] != nil {
-		(*locked)[file]()
-	}
 }
 
 // keepRefusedSave plans a conflict copy for a save that a lock has refused.

@@ -54,8 +54,10 @@ const SeesWriters = true
 
 // HasWriter reports whether a process has the file open for writing, in which case the kernel denies a read lease; see
 // fcntl(2). It returns false for other users' files and on network file systems, where this cannot be determined.
-func HasWriter(f *os.File) bool {
-	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+func HasWriter(f *os.File) bool { return isLeaseDenied(f, unix.F_RDLCK) }
+
+func isLeaseDenied(f *os.File, kind int) bool {
+	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, kind)
 	if err == nil {
 		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK)
 	}

@@ -30,10 +30,11 @@ type Watcher struct {
 	reading sync.WaitGroup
 
 	mu           sync.Mutex         // guards the fields below
-	folders      map[int32]Identity // by watch descriptor
+	folders      map[int32]Identity // by watch descriptor, with the files of WatchOpening
 	watches      map[Identity]int32 // the reverse of folders
 	events       map[Event]bool     // see Take
 	renames      []Rename
+	opened       []Identity
 	pendingMoves map[uint32]Event // the old names of renames, by cookie
 	overflow     bool
 	buffer       [64 << 10]byte
@@ -191,6 +192,8 @@ func (w *Watcher) handleEvent(watch int32, mask, cookie uint32, name string) {
 		}
 	case mask&unix.IN_Q_OVERFLOW != 0 || len(w.events) == maxEvents || len(w.renames) == maxEvents:
 		w.overflow = true
+	case mask == unix.IN_OPEN:
+		w.opened = append(w.opened, e.Folder)
 	case name != "":
 		keepsContent := mask&(unix.IN_ATTRIB|unix.IN_CLOSE_WRITE) != 0
 		stillUnwritten := w.events[e] && keepsContent // since an earlier rename into place

@@ -207,3 +207,21 @@ func TestOpenDocumentIsLockedOnceItIsShared(t *testing.T) {
 	must.OK(t, m.ann.drive.Call(t.Context(), request, change, &api.FolderMembers{}))
 	m.ann.waitForHolder("note", "ann@example.org")
 }
+
+func TestReaderOfALockedFileIsToldWhoHasIt(t *testing.T) {
+	m := startTeam(t)
+	m.ann.lockByHand("Team/a")
+	m.ann.lockByHand("Team/d/b")
+	m.bob.waitForWritable("Team/a", false)
+	m.bob.waitForWritable("Team/d/b", false)
+	m.ann.save("echo 33 >Team/a; echo 44 >Team/d/b")
+	m.bob.waitFor("Ann's saves", func() bool { return m.bob.sh("stat -c %s Team/a Team/d/b | xargs") == "3 3" })
+	m.bob.waitInSync()
+	m.bob.sh("true <Team/a") // neither this nor the download counts
+
+	defer must.Value[*os.File](t)(os.Open(filepath.Join(m.bob.dir, "Team/d/b"))).Close()
+	m.bob.waitForMessage("Team/d/b is read-only, because ann@example.org has locked it")
+	if messages := m.bob.status().String() + m.bob.logTail(); strings.Contains(messages, "Team/a is read-only") {
+		t.Error(messages)
+	}
+}
