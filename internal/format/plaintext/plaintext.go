@@ -22,6 +22,8 @@ var charsets = [][2]string{
 	{"ISO-8859-2", "windows-1250"}, {"windows-1250", "windows-1250"},
 	{"ISO-8859-9", "windows-1254"}, {"windows-1254", "windows-1254"},
 	{"windows-1251", "windows-1251"},
+	{"ISO-8859-7", "windows-1253"}, {"windows-1253", "windows-1253"},
+	{"ISO-8859-8-I", "windows-1255"}, {"windows-1255", "windows-1255"},
 	{"GB18030", "gb18030"}, {"Big5", "big5"}, {"EUC-KR", "euc-kr"},
 	{"Shift_JIS", "shift_jis"}, {"EUC-JP", "euc-jp"}, {"ISO-2022-JP", "iso-2022-jp"},
 }
