@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 )
 
 // Windows security descriptors are specified in MS-DTYP, sections 2.4.2 to 2.4.6.
@@ -17,6 +18,7 @@ const (
 	aceAllowCallback = 0x09 // depends on a condition
 	aceDenyCallback  = 0x0a
 	aceObjectInherit = 0x01 // a flag: the folder's files inherit the entry
+	aceFolderInherit = 0x02 // a flag: its subfolders do
 	aceInheritOnly   = 0x08 // a flag
 
 	maskReadData     = 0x00000001
@@ -98,6 +100,7 @@ func parseDescriptor(data []byte, isFolder bool, name func(sid) (Principal, erro
 	}
 
 	var inheritable []Rule
+	var forFolders []int // the indexes of the rules that apply to the subfolders too, but not to the files
 	entries := data[offset+8:]
 	for range binary.LittleEndian.Uint16(data[offset+4:]) {
 		if len(entries) < 8 {
@@ -111,10 +114,14 @@ func parseDescriptor(data []byte, isFolder bool, name func(sid) (Principal, erro
 		if err != nil {
 			return nil, err
 		}
-		if flags := entries[1]; applies && flags&aceInheritOnly == 0 {
+		flags := entries[1]
+		if applies && isFolder && flags&(aceObjectInherit|aceFolderInherit) == aceFolderInherit {
+			forFolders = append(forFolders, len(acl.Rules))
+		}
+		if applies && flags&aceInheritOnly == 0 {
 			acl.Rules = append(acl.Rules, rule)
 		}
-		if flags := entries[1]; applies && isFolder && flags&aceObjectInherit != 0 {
+		if applies && isFolder && flags&aceObjectInherit != 0 {
 			inheritable = append(inheritable, rule)
 		}
 		entries = entries[size:]
@@ -122,6 +129,15 @@ func parseDescriptor(data []byte, isFolder bool, name func(sid) (Principal, erro
 	acl.limitIfPOSIX(owners[1])
 	if acl.Limit == nil {
 		acl.applyWindowsRules(inheritable)
+	}
+	for _, i := range forFolders { // "List folder contents" opens no file, so it must not make a viewer
+		rule := &acl.Rules[i]
+		opensFiles := func(r Rule) bool {
+			return !r.Deny && r.Permissions&Read != 0 && (r.Everyone || r.Principal == rule.Principal)
+		}
+		if !rule.Deny && !slices.ContainsFunc(inheritable, opensFiles) {
+			rule.Permissions &^= Read
+		}
 	}
 	return acl, nil
 }

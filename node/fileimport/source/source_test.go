@@ -103,7 +103,7 @@ func TestWindowsEntries(t *testing.T) {
 
 func TestWindowsFoldersAllowWhatUsersCanDo(t *testing.T) {
 	t.Parallel()
-	const modify, modifyButDelete, read, inherited = 0x1301bf, 0x1201bf, 0x120089, 0x03
+	const modify, modifyButDelete, read, inherited, forSubfolders = 0x1301bf, 0x1201bf, 0x120089, 0x03, 0x02
 	const editor = Read | Write | Traverse | Delete
 	forFiles := entry(aceAllow, inherited|aceInheritOnly, modify, 2)
 	everything := entry(aceAllow, inherited, modify, 2)
@@ -117,6 +117,8 @@ func TestWindowsFoldersAllowWhatUsersCanDo(t *testing.T) {
 		"the files are read-only":  {descriptor(entry(aceAllow, 0, modify, 2), entry(aceAllow, inherited, read, 2)), editor &^ Delete},
 		"plain read":               {descriptor(entry(aceAllow, inherited, read, 2)), Read | Traverse},
 		"programs must not run":    {descriptor(entry(aceDeny, inherited, maskTraverse, 2), everything), editor},
+		"list folder contents":     {descriptor(entry(aceAllow, forSubfolders, read|maskTraverse, 2)), Traverse},
+		"separate for the files":   {descriptor(entry(aceAllow, forSubfolders, modify, 2), forFiles), editor},
 		"only the files":           {descriptor(forFiles), Delete},
 	} {
 		acl, err := parseDescriptor(c.data, true, bySID)
