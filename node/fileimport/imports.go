@@ -73,9 +73,9 @@ func (a Admin) Directory(ctx context.Context) (result importtypes.Directory, err
 	return result, err
 }
 
-// describeUser returns no addresses for a user who has left.
 func describeUser(tx authz.Reader, id authz.AccountID) (user importtypes.User, err error) {
-	if left, err := authz.HasLeft(tx, id); left || err != nil {
+	user.HasLeft, err = authz.HasLeft(tx, id)
+	if err != nil {
 		return user, err
 	}
 	for mailbox, err := range authz.Mailboxes(tx, id) {

@@ -17,8 +17,9 @@ type Directory struct {
 	Warning     string   `json:"warning,omitempty"`
 }
 
-// A User is an account whose user has not left.
+// A User is an account with at least one address.
 type User struct {
+	HasLeft    bool     `json:"has_left,omitempty"`
 	Addresses  []string `json:"addresses"` // the primary one first
 	LogonNames []string `json:"logon_names,omitempty"`
 	Groups     []string `json:"groups,omitempty"`

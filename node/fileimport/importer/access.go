@@ -95,9 +95,12 @@ func listUsers(users []*user) string {
 	const maxListed = 5
 	var addresses []string
 	for _, u := range users {
-		if u.isStandIn() {
+		switch {
+		case u.standIn.Everyone:
 			addresses = append(addresses, "everyone else")
-		} else {
+		case u.isStandIn():
+			addresses = append(addresses, u.standIn.String())
+		default:
 			addresses = append(addresses, u.address())
 		}
 	}

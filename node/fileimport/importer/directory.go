@@ -66,7 +66,8 @@ type directory struct {
 	byLogin      map[string][]*user
 	groups       map[string]*group // by folded name
 	emptyGroups  map[string]bool   // of the LDAP directory, by folded name
-	anyone       *user             // a stand-in without groups
+	leavers      map[string]bool   // by login
+	standIns     map[source.Principal]*user
 	warnings     []string
 	chosen       map[string]match // by a plan's name rows
 	matched      map[source.Principal]match
@@ -80,7 +81,8 @@ func newDirectory(listing importtypes.Directory) *directory {
 		byLogin:      map[string][]*user{},
 		groups:       map[string]*group{},
 		emptyGroups:  map[string]bool{},
-		anyone:       &user{standIn: source.Principal{Everyone: true}},
+		leavers:      map[string]bool{},
+		standIns:     map[source.Principal]*user{},
 		chosen:       map[string]match{},
 		denying:      map[source.Principal]bool{},
 		matched:      map[source.Principal]match{},
@@ -96,6 +98,12 @@ func newDirectory(listing importtypes.Directory) *directory {
 	}
 	for _, listed := range listing.Users {
 		u := &user{User: listed, groups: map[*group]bool{}}
+		if u.HasLeft {
+			for _, login := range u.logins() {
+				d.leavers[login] = true
+			}
+			continue
+		}
 		for _, address := range u.Addresses {
 			d.byAddress[strings.ToLower(address)] = u
 		}
@@ -142,10 +150,11 @@ func (d *directory) find(name string) (match, error) {
 	return match{}, fmt.Errorf("there is no user or group %q in Valise", name)
 }
 
-// choose applies the name rows of a plan.
+// choose applies the name rows that the operator has edited. The others may be outdated: an empty group can have gained a user.
+// matchRows must have been called.
 func (d *directory) choose(plan Plan) (err error) {
 	for _, row := range plan {
-		if row.Type != typeName {
+		if row.Type != typeName || row.isProposed {
 			continue
 		}
 		m := match{isNobody: strings.EqualFold(row.Destination, nobody)}
@@ -171,11 +180,26 @@ func (d *directory) match(p source.Principal) match {
 		m.group = d.groups[name]
 		m.isNobody = m.group == nil && d.emptyGroups[name]
 	}
-	if candidates := d.byLogin[withoutDomain(p.Name)]; !ok && !p.Group && len(candidates) == 1 {
-		m.user = candidates[0]
+	if login := withoutDomain(p.Name); !ok && !p.Group {
+		candidates := d.byLogin[login]
+		if len(candidates) == 1 {
+			m.user = candidates[0]
+		}
+		m.isNobody = len(candidates) == 0 && d.leavers[login]
 	}
 	d.matched[p] = m
 	return m
+}
+
+// standIn returns a user of whom only one principal is known.
+func (d *directory) standIn(p source.Principal) *user {
+	if d.standIns[p] == nil {
+		d.standIns[p] = &user{standIn: p}
+		if g := d.match(p).group; g != nil {
+			d.standIns[p].groups = map[*group]bool{g: true}
+		}
+	}
+	return d.standIns[p]
 }
 
 // nameRows lists every name that has been matched or chosen, the unmatched ones first.

@@ -62,6 +62,10 @@ func (p Plan) withEditsOf(earlier Plan) (merged Plan) {
 			old.Files = row.Files
 			old.Bytes = row.Bytes
 			old.note("your edit")
+			if old.Widen && len(previous) > 0 && !previous[row.checksum()] { // the operator has accepted another difference
+				old.Widen = false
+				old.note(`its permissions in the source have changed, so confirm "widen" again`)
+			}
 			if old.checksum() != row.checksum() {
 				old.note("proposed: %s %s", row.Type, row.memberList())
 			}

@@ -89,7 +89,7 @@ func (p *planner) loadEarlier(ctx context.Context, root source.Entry, earlier Pl
 			p.usedNames[filename.Fold(strings.TrimPrefix(row.Destination, "/"))] = true
 		}
 	}
-	return p.choose(slices.DeleteFunc(slices.Clone(earlier), func(row *Row) bool { return row.isProposed }))
+	return p.choose(earlier)
 }
 
 type planner struct {

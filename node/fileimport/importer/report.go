@@ -99,11 +99,14 @@ func (r *report) list(j job, result importtypes.Result) {
 			r.summary.Renamed++
 		}
 	}
-	details := []string{j.note, result.Detail, pendingTexts[result.Pending], j.Note}
-	if result.Pending == importtypes.Moved {
-		details[2] = "a cut-over moves it to its new folder in " + drive
+	if result.Status == importtypes.Conflict && j.drive != nil && j.drive.Type == typeManager {
+		j.note = "" // it has not been withheld
 	}
-	detail := strings.Join(slices.DeleteFunc(details, func(text string) bool { return text == "" }), "; ")
+	pending := pendingTexts[result.Pending]
+	if result.Pending == importtypes.Moved {
+		pending = "a cut-over moves it to its new folder in " + drive
+	}
+	detail := joinDetails(j.note, result.Detail, pending, j.Note)
 
 	kind := "file"
 	if j.isFolder() {
@@ -114,6 +117,10 @@ func (r *report) list(j job, result importtypes.Result) {
 	r.count(j, result, detail)
 	r.write(string(result.Status), kind, escape(j.Path, ""), size, escape(drive, ""), escape(newName, ""), escape(j.item.Author, ""),
 		csvtext.Cell(detail))
+}
+
+func joinDetails(details ...string) string {
+	return strings.Join(slices.DeleteFunc(details, func(text string) bool { return text == "" }), "; ")
 }
 
 func (r *report) count(j job, result importtypes.Result, detail string) {

@@ -87,11 +87,11 @@ func (im Import) newWalker(ctx context.Context, plan Plan) (*walker, error) {
 		return nil, err
 	}
 	w := &walker{Import: im, directory: d, root: root, plan: plan, mirrors: map[string]importtypes.Key{}, usage: usage{}}
-	if err := cmp.Or(d.choose(plan), w.load(plan)); err != nil {
-		return nil, err
-	}
 	w.rows, err = im.matchRows(ctx, root, plan)
 	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(d.choose(plan), w.load(plan)); err != nil {
 		return nil, err
 	}
 	w.history, err = im.loadHistory(ctx, plan)
@@ -227,7 +227,7 @@ func (w *walker) checkRow(row *Row) error {
 	}
 	for name := range row.Members {
 		if _, err := w.find(name); err != nil {
-			return err
+			return errhint.Add(err, "correct the row; if the user has left, write the plan again with --manager")
 		}
 	}
 	if row.Type == typeHome {
@@ -340,9 +340,14 @@ func (w *walker) findLeftOut(e source.Entry, f, parent *folder) (leftOut rights,
 		if rule.Deny || rule.Permissions&source.Read == 0 {
 			continue
 		}
-		users := w.match(rule.Principal).users()
+		m := w.match(rule.Principal)
+		users := m.users()
+		// An owner has a rule, and often a group of their own, only because they created the entry.
+		isOwner := withoutDomain(rule.Name) == withoutDomain(e.ACL.Owner.Name)
 		if rule.Everyone && users == nil {
-			users = []*user{w.anyone}
+			users = []*user{w.standIn(source.Principal{Everyone: true})}
+		} else if m == (match{}) && !rule.System && !isOwner {
+			users = []*user{w.standIn(rule.Principal)}
 		}
 		for _, u := range users {
 			level := w.entryRight(e, parent.ACL, u)
@@ -410,10 +415,13 @@ func (w *walker) place(f *folder) {
 		f.members = w.rightsOf(row, parent.members)
 		kind = kindMoreMembers
 	}
+	var gainers []*user
 	if row != nil {
-		if users, widens := w.widens(f, row); widens && !row.Widen {
+		var widens bool
+		gainers, widens = w.widens(f, row)
+		if widens && !row.Widen {
 			f.drive = nil
-			f.omission = w.refuse(row, users)
+			f.omission = w.refuse(row, gainers)
 			w.report.add(job{Entry: f.Entry}, f.omission)
 			return
 		}
@@ -427,6 +435,9 @@ func (w *walker) place(f *folder) {
 	f.leftOut = parent.leftOut
 	if row != nil || f.ACL != parent.ACL {
 		f.leftOut, j.note = w.findLeftOut(f.Entry, f, parent)
+	}
+	if len(gainers) > 0 {
+		j.note = joinDetails("more access than in the source for "+listUsers(gainers), j.note)
 	}
 	w.send(j)
 }
@@ -489,8 +500,7 @@ func (w *walker) setBaseline(f *folder) {
 
 	// The source says nothing about these members, so they get only what is open to all who can open the folder.
 	for _, rule := range f.ACL.Rules {
-		standIn := &user{standIn: rule.Principal, groups: map[*group]bool{w.match(rule.Principal).group: true}}
-		delete(standIn.groups, nil)
+		standIn := w.standIn(rule.Principal)
 		f.baseline[standIn] = w.folderRight(f.ACL, standIn)
 	}
 }
@@ -519,20 +529,22 @@ func (w *walker) visitFile(e source.Entry, f *folder, c comparison) {
 	if e.Mode().IsRegular() {
 		defer delete(w.history.files, string(fileKey(e.Path))) // it has not left, even if it is not sent
 	}
-	if f.drive == nil {
-		w.report.add(job{Entry: e}, f.omission)
-		return
+	var omission importtypes.Result
+	switch reason := whySkipped(e); {
+	case f.drive == nil:
+		omission = f.omission
+	case row != nil && row.Type == typeSkip:
+		omission = skippedByPlan
+	case reason != "":
+		omission = importtypes.Result{Status: importtypes.Skipped, Detail: reason}
+	case row != nil && row.Type == typeInherit && isWithheld && !row.Widen:
+		omission = w.refuse(row, nil)
 	}
-	if row != nil && row.Type == typeSkip {
-		w.report.add(job{Entry: e}, skippedByPlan)
-		return
-	}
-	if reason := whySkipped(e); reason != "" {
-		w.report.add(job{Entry: e}, importtypes.Result{Status: importtypes.Skipped, Detail: reason})
-		return
-	}
-	if row != nil && row.Type == typeInherit && isWithheld && !row.Widen {
-		w.report.add(job{Entry: e}, w.refuse(row, nil))
+	if omission.Status != "" {
+		if _, isImported := w.history.files[string(fileKey(e.Path))]; isImported && e.Mode().IsRegular() {
+			omission.Detail += "; its copy from an earlier run stays in Valise"
+		}
+		w.report.add(job{Entry: e}, omission)
 		return
 	}
 	if row != nil {

@@ -120,7 +120,7 @@ func TestCutOverKeepsWhatUsersHaveTouched(t *testing.T) {
 
 func TestCutOverRemovesOnlyWhatItKnowsToBeGone(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, nodetest.New(t), "HR/gone", "HR/late", "HR/Locked/Deep/a", "HR/Skipped/b")
+	f := newFixture(t, nodetest.New(t), "HR/gone", "HR/late", "HR/Locked/Deep/a", "HR/Skipped/b", "HR/Skipped/c")
 	other := *f
 	other.server = newServer(t)
 	other.acls["Lab"] = editableBy("bob", "ann")
@@ -139,8 +139,9 @@ func TestCutOverRemovesOnlyWhatItKnowsToBeGone(t *testing.T) {
 		return nil
 	})
 	must.OK(t, err)
-	f.wantReport(summary, report.String(), []string{"withheld HR/gone", "gone HR/late"})
-	want := []string{"HR/late: 1", "HR/Locked/Deep/a: 1", "HR/Skipped/b: 1", "Lab/c: 1"}
+	f.wantReport(summary, report.String(), []string{"withheld HR/gone", "gone HR/late", "skipped HR/Skipped/c"})
+	f.wantWarning([]string{f.report}, "its copy from an earlier run stays")
+	want := []string{"HR/late: 1", "HR/Locked/Deep/a: 1", "HR/Skipped/b: 1", "HR/Skipped/c: 1", "Lab/c: 1"}
 	f.wantFiles(f.bob, want...)
 
 	f.remove("HR") // like a disk that is not mounted

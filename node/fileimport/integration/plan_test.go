@@ -2,9 +2,15 @@ package integration
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/importtypes"
+	"github.com/valise-mail/valise/node/fileimport/importer"
 	"github.com/valise-mail/valise/node/fileimport/source"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -73,6 +79,56 @@ func TestWritingThePlanAgainKeepsEdits(t *testing.T) {
 			t.Errorf("a deleted row or folder is back:\n%s", f.plan)
 		}
 	}
+}
+
+func TestWidenEndsWhenTheSourceChanges(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/Team/a")
+	f.acls["HR/Team"] = editableBy("ann", "bob")
+	f.acls["HR/Team"].Rules[1].Permissions = source.Read | source.Traverse
+	f.propose(`restricted,ROOT/HR/Team,,"ann@example.org=manage, bob@example.org=read",,`, "inherit,ROOT/HR/Team,,,,yes")
+	f.proposeAgain()
+	f.apply("copied HR/Team/a")
+	f.wantWarning([]string{f.report}, "more access than in the source for bob@example.org")
+
+	f.acls["HR/Team"] = editableBy("ann")
+	f.write("HR/Team/b", "secret")
+	f.proposeAgain()
+	f.apply("failed HR/Team/a", "failed HR/Team/b")
+}
+
+func TestProposedNamesFollowTheDirectory(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/a")
+	f.acls["HR"].Rules = append([]source.Rule{{Name: "suspended", Group: true, Deny: true, Permissions: source.Read}}, f.acls["HR"].Rules...)
+	withEmptyGroup := f.job()
+	withEmptyGroup.Node = new(*withEmptyGroup.Node)
+	withEmptyGroup.Node.ImportDirectory = func(ctx context.Context) (importtypes.Directory, error) {
+		directory, err := f.job().Node.ImportDirectory(ctx)
+		directory.EmptyGroups = []string{"suspended"}
+		return directory, err
+	}
+	plan, _, err := withEmptyGroup.Propose(t.Context(), f.boss.Address, nil)
+	must.OK(t, err)
+
+	must.Value[api.GroupStatus](t)(f.node.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "suspended", Add: []string{f.bob.Address}}))
+	summary := must.Value[importer.Summary](t)(f.job().Apply(t.Context(), plan, io.Discard))
+	f.wantWarning(summary.Warnings, "HR gives more access than the source to bob@example.org")
+	f.wantFiles(f.bob)
+}
+
+func TestReportNamesUnmatchedReaders(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/Audit/a", "HR/Audit/Old/b", "HR/c")
+	f.acls["HR/Audit"] = editableBy("ann", "@hr", "@auditors")
+	f.acls["HR/Audit"].IsWindows = true
+	f.acls["HR/Audit/Old"] = editableBy("bob", "@hr", "@auditors")
+	f.acls["HR/c"] = editableBy("former", "@hr")
+	f.propose()
+	if summary := f.apply(); summary.Notes != 1 {
+		t.Errorf("got the report:\n%s", f.report)
+	}
+	f.wantWarning([]string{f.report}, "less access than in the source for group:auditors")
 }
 
 func TestPlanExplainsItsMembers(t *testing.T) {
