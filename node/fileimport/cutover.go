@@ -164,6 +164,7 @@ func (c *change) move(tx *replication.Tx) error {
 	}
 	actor := c.actor
 	actor.Account = c.entry.Drive // as its owner, so that no copy stays in the trash
+	c.record.Drive = to.Drive
 	c.result.Name = drivetree.FreeName(tx, to.Drive, to.ID, c.entry.Name)
 	adminlog.Record(tx, c.event.Of(c.entry.Drive, c.entry.ID))
 	if to.Drive == c.entry.Drive {

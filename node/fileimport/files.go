@@ -178,6 +178,7 @@ func (f *newFile) commit(tx *replication.Tx) error {
 	if f.uploaded.NewFile {
 		name := drivetree.FreeName(tx, t.drive, t.folder, f.Name)
 		t.record.NameSum = nameSum(name)
+		t.record.Drive = t.drive
 		f.entry, err = filerecords.Add(tx, t.drive, f.newID, t.folder, name, *content, actor)
 	} else if _, err = filerecords.ReplaceBy(tx, t.drive, t.existing.ID, *content, actor); err == nil {
 		f.entry, err = drivetree.Find(tx, t.drive, t.existing.ID)
@@ -188,7 +189,7 @@ func (f *newFile) commit(tx *replication.Tx) error {
 
 	records.Put(tx, recordKey(f.Key), record{
 		ID: f.entry.ID, Parent: f.Parent, Size: f.Size, Modified: f.Modified, Version: f.entry.Version,
-		NameSum: t.record.NameSum, Unknown: t.record.Unknown,
+		NameSum: t.record.NameSum, Drive: t.record.Drive, Unknown: t.record.Unknown,
 	})
 	return nil
 }

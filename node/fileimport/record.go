@@ -3,6 +3,7 @@ package fileimport
 import (
 	"errors"
 	"hash/crc32"
+	"slices"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/ledger/records"
@@ -31,6 +32,7 @@ type record struct {
 	Trail   []importtypes.PathID `cbor:"8,keyasint,omitempty"` // of a folder
 	// Members has the rights that the import gave in a shared folder.
 	Members map[memberID]drivetree.Right `cbor:"9,keyasint,omitempty"`
+	Drive   authz.AccountID              `cbor:"10,keyasint,omitempty"` // that the import put a file in
 	replication.Unknown
 }
 
@@ -51,7 +53,7 @@ func (r record) retirement(tx authz.Reader, file drivetree.Entry) (importtypes.S
 	if err != nil && !errors.Is(err, errFolderDeleted) && !errors.Is(err, errNoFolder) {
 		return "", err
 	}
-	isMoved := folder.Drive != file.Drive || folder.ID != file.Parent
+	isMoved := folder.ID != file.Parent || !r.isInFirstDrive(tx, file)
 	if isMoved || r.isRenamed(file) || file.Version != r.Version {
 		return "", nil
 	}
@@ -61,10 +63,12 @@ func (r record) retirement(tx authz.Reader, file drivetree.Entry) (importtypes.S
 	return importtypes.Withheld, nil
 }
 
-// isInFirstDrive reports whether a file still has the members of the folder that the import put it in.
+// isInFirstDrive reports whether a file still has the members of the folder that the import put it in, and that folder has not left
+// its drive, as those of an offboarded user do.
 func (r record) isInFirstDrive(tx authz.Reader, file drivetree.Entry) bool {
 	folder, err := findFolder(tx, r.Parent)
-	return err == nil && folder.Drive == file.Drive
+	return err == nil && folder.Drive == file.Drive &&
+		(r.Drive == "" || slices.Contains(drivetree.Enclosing(tx, file.Drive), drivetree.CurrentAccount(tx, r.Drive)))
 }
 
 var errTopLevel = errors.New("the folder is at the top level")

@@ -17,7 +17,7 @@ func TestRecordFormatIsStable(t *testing.T) {
 		"record-v1.cbor": {ID: "f", Home: "a", Parent: []byte{9}, Size: 4, Modified: 5, Version: 6},
 		"record-v1-cutover.cbor": {
 			ID: "f", NameSum: nameSum("a.txt"), Trail: []importtypes.PathID{7, 1 << 63},
-			Members: rightsOf([]drivetree.Grantee{{Name: "Sales", Group: true, Right: drivetree.Write}}),
+			Members: rightsOf([]drivetree.Grantee{{Name: "Sales", Group: true, Right: drivetree.Write}}), Drive: "d",
 		},
 	} {
 		data := must.Value[[]byte](t)(replication.Marshal(r))

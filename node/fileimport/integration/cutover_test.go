@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/fileimport/importer"
+	"github.com/valise-mail/valise/node/fileimport/source"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
 )
@@ -225,6 +226,26 @@ func TestCutOverShowsNewReadersOnlyWhatTheSourceHas(t *testing.T) {
 	nodetest.WantNoMiscounts(t, f.node)
 }
 
+func TestCutOverAfterAUserHasLeft(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/a", "cat/b", "cat/Docs/c", "cat/Docs/deleted")
+	cat := nodetest.NewEmployee(t, f.node, "cat")
+	f.acls["cat"] = editableBy("cat")
+	f.acls["HR"].Rules = append([]source.Rule{{Name: "cat", Deny: true, Permissions: source.Read}}, f.acls["HR"].Rules...)
+	f.propose()
+	f.apply()
+
+	nodetest.Offboard(t, cat, f.bob, api.RevokeLinks)
+	f.remove("cat/Docs/deleted")
+	f.proposeAgain()
+	f.cutOver("unchanged HR/a", "conflict cat/b", "conflict cat/Docs/c", "gone cat/Docs/deleted")
+	if strings.Contains(f.report, "only the manager") {
+		t.Errorf("the report calls files withheld:\n%s", f.report)
+	}
+	const inherited = "Files of cat@example.org/"
+	f.wantFiles(f.bob, "HR/a: 1", inherited+"b: 1", inherited+"Docs/c: 1", inherited+"Docs/deleted: 1")
+}
+
 func TestCutOverLeavesNoFolderWithoutMembers(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nodetest.New(t), "Lab/a")
@@ -252,7 +273,7 @@ func TestCutOverOfAnImportByRelease050(t *testing.T) {
 		for key, data := range tx.Scan([]byte("nii"), []byte("nij")) {
 			var fields map[int]any
 			must.OK(t, replication.Unmarshal(data, &fields))
-			for field := 7; field <= 9; field++ {
+			for field := 7; field <= 10; field++ {
 				delete(fields, field)
 			}
 			if len(fields) == 0 {
