@@ -183,6 +183,10 @@ func (f *newFile) commit(tx *replication.Tx) error {
 	} else if _, err = filerecords.ReplaceBy(tx, t.drive, t.existing.ID, *content, actor); err == nil {
 		f.entry, err = drivetree.Find(tx, t.drive, t.existing.ID)
 	}
+	if err == nil && !f.uploaded.NewFile && f.entry.Version != t.existing.Version {
+		// The earlier content may have been redacted, or moved to a stricter folder.
+		err = filerecords.HideVersion(tx, t.drive, t.existing.ID, t.existing.Version)
+	}
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
@@ -224,6 +225,28 @@ func TestCutOverShowsNewReadersOnlyWhatTheSourceHas(t *testing.T) {
 	f.wantWarning([]string{f.report}, "conflict,file,"+f.root+"/HR/Salaries/edited")
 	f.stat("HR/Salaries/edited")
 	nodetest.WantNoMiscounts(t, f.node)
+}
+
+func TestContentThatTheSourceHasReplacedIsHidden(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/overwritten", "HR/released", "HR/touched", "ann/own")
+	f.acls["HR/released"] = editableBy("ann")
+	f.propose()
+	f.apply()
+	for _, name := range []string{"HR/overwritten", "HR/released", "ann/own"} {
+		f.write(name, "public")
+	}
+	must.OK(t, os.Chtimes(f.root+"/HR/touched", time.Time{}, time.Unix(1e9, 0)))
+	f.apply()
+	delete(f.acls, "HR/released")
+	f.proposeAgain()
+	f.cutOver()
+
+	for name, want := range map[string]int{"HR/overwritten": 1, "HR/released": 1, "HR/touched": 1, "own": 2} {
+		if versions := must.Value[api.FileVersions](t)(f.ann.Versions(t.Context(), f.stat(name).ID)).Versions; len(versions) != want {
+			t.Errorf("Ann sees %d versions of %s, want %d", len(versions), name, want)
+		}
+	}
 }
 
 func TestCutOverAfterAUserHasLeft(t *testing.T) {
