@@ -28,7 +28,6 @@ import (
 const SMBPrefix = "smb://"
 
 const (
-	smbTimeout = 2 * time.Minute // without any progress
 	wantedInfo = smb2.OwnerSecurityInformation | smb2.GroupSecurityInformation | smb2.DACLSecurityInformation
 
 	parallelDescriptors = 32 // in each listing
@@ -108,7 +107,7 @@ func (s *share) Root(ctx context.Context) (Entry, error) {
 	if err != nil {
 		return root, err
 	}
-	err = s.connections[0].do(ctx, func(session *session) (err error) {
+	err = s.connections[0].do(ctx, func(ctx context.Context, session *session) (err error) {
 		root.FileInfo, err = stat(ctx, session, name)
 		if err != nil {
 			return err
@@ -128,7 +127,7 @@ func (s *share) List(ctx context.Context, folder Entry) (entries []Entry, err er
 	}
 	defer func() { s.listers <- lister }()
 
-	err = lister.do(ctx, func(session *session) (err error) {
+	err = lister.do(ctx, func(ctx context.Context, session *session) (err error) {
 		entries, err = s.readDir(ctx, session, folder)
 		if err != nil {
 			return err
@@ -167,7 +166,6 @@ func (s *share) readDir(ctx context.Context, session *session, folder Entry) (en
 
 	const pageSize = 1024
 	for {
-		dir.timeout.Reset(smbTimeout)
 		page, err := dir.file.Readdir(pageSize)
 		if err == io.EOF {
 			return entries, nil
@@ -200,8 +198,6 @@ func clampTime(info fs.FileInfo) fs.FileInfo {
 }
 
 func stat(ctx context.Context, session *session, name string) (fs.FileInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, smbTimeout)
-	defer cancel()
 	info, err := session.files.WithContext(ctx).Stat(name)
 	if err != nil {
 		return nil, err
@@ -215,9 +211,7 @@ func (s *share) readACL(ctx context.Context, session *session, e Entry) (*ACL, e
 	if err != nil {
 		return &ACL{Problem: err.Error()}, nil
 	}
-	queryCtx, cancel := context.WithTimeout(ctx, smbTimeout)
-	defer cancel()
-	descriptor, err := session.files.WithContext(queryCtx).SecurityInfoRaw(name, wantedInfo)
+	descriptor, err := session.files.WithContext(ctx).SecurityInfoRaw(name, wantedInfo)
 	if isLost(err) {
 		return nil, err
 	}
@@ -241,8 +235,6 @@ func (s *share) principal(ctx context.Context, session *session, id sid) (Princi
 	if p, ok := s.names[id]; ok {
 		return p, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, smbTimeout)
-	defer cancel()
 	lsa, err := session.pipes.WithContext(ctx).OpenFile("lsarpc", os.O_RDWR, 0o666)
 	if err != nil {
 		return Principal{}, fmt.Errorf("look up the name of %s: %w", id, err)
@@ -268,7 +260,7 @@ func (s *share) principal(ctx context.Context, session *session, id sid) (Princi
 }
 
 func (s *share) Open(ctx context.Context, file Entry) (f File, err error) {
-	err = s.connections[0].do(ctx, func(session *session) error {
+	err = s.connections[0].do(ctx, func(_ context.Context, session *session) error { // the file outlives that context
 		opened, err := s.open(ctx, session, file)
 		if err == nil {
 			f = opened
@@ -283,12 +275,11 @@ func (s *share) open(ctx context.Context, session *session, e Entry) (*smbFile, 
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := session.bind(ctx)
 	f := &smbFile{
-		cancel: cancel, timeout: time.AfterFunc(smbTimeout, cancel), remaining: e.Size(),
+		session: session, cancel: cancel, remaining: e.Size(),
 		stat: func() (fs.FileInfo, error) { return stat(ctx, session, name) },
 	}
-	defer f.timeout.Stop()
 	f.file, err = session.files.WithContext(ctx).Open(name)
 	if err != nil {
 		cancel()
@@ -302,13 +293,12 @@ type smbFile struct {
 	file      *smb2.File
 	stat      func() (fs.FileInfo, error)
 	cancel    context.CancelFunc
-	timeout   *time.Timer
+	session   *session
 	remaining int64 // of the listed size
 }
 
 func (f *smbFile) Read(p []byte) (int, error) {
-	f.timeout.Reset(smbTimeout)
-	defer f.timeout.Stop() // the caller may be slow
+	defer f.session.await()()
 	n, err := f.file.Read(p)
 	f.remaining -= int64(n)
 	if err == nil && n < len(p) && f.remaining == 0 {
@@ -317,11 +307,13 @@ func (f *smbFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (f *smbFile) Stat() (fs.FileInfo, error) { return f.stat() }
+func (f *smbFile) Stat() (fs.FileInfo, error) {
+	defer f.session.await()()
+	return f.stat()
+}
 
 func (f *smbFile) Close() error {
 	defer f.cancel()
-	f.timeout.Reset(smbTimeout)
-	defer f.timeout.Stop()
+	defer f.session.await()()
 	return f.file.Close()
 }

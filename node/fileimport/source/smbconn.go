@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/cloudsoda/go-smb2"
 )
+
+const smbTimeout = 2 * time.Minute // without any progress
 
 // The statuses of a session that the server has ended (MS-ERREF, section 2.3.1).
 const (
@@ -25,8 +28,65 @@ type account struct {
 
 // A session is a TCP connection on which an account is logged in.
 type session struct {
-	net.Conn
+	*watchedConn
 	files, pipes *smb2.Share
+}
+
+// A watchedConn is lost if the server sends nothing for smbTimeout while a response is awaited. A single request has no timeout,
+// because on a slow link it waits for the responses to all others.
+type watchedConn struct {
+	net.Conn
+	lost context.Context
+	lose context.CancelFunc
+
+	mu      sync.Mutex
+	waiting int
+	timeout *time.Timer
+}
+
+func watch(conn net.Conn) *watchedConn {
+	lost, lose := context.WithCancel(context.Background())
+	c := &watchedConn{Conn: conn, lost: lost, lose: lose, timeout: time.AfterFunc(smbTimeout, lose)}
+	c.timeout.Stop()
+	return c
+}
+
+func (c *watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil {
+		c.lose() // go-smb2 does not wake the requests that wait for credits
+	} else if c.waiting > 0 {
+		c.timeout.Reset(smbTimeout)
+	}
+	return n, err
+}
+
+// await expects data from the server until done is called.
+func (c *watchedConn) await() (done func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.waiting++; c.waiting == 1 {
+		c.timeout.Reset(smbTimeout)
+	}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.waiting--; c.waiting == 0 {
+			c.timeout.Stop()
+		}
+	}
+}
+
+// bind returns a context that also ends when the connection is lost.
+func (c *watchedConn) bind(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(c.lost, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 func (a account) logIn(ctx context.Context) (_ *session, err error) {
@@ -46,7 +106,8 @@ func (a account) logIn(ctx context.Context) (_ *session, err error) {
 		Initiator:  &smb2.NTLMInitiator{Domain: a.domain, User: a.user, Password: a.password},
 		Negotiator: smb2.Negotiator{RequireMessageSigning: true},
 	}
-	server, err := dialer.DialConn(ctx, conn, a.address)
+	watched := watch(conn)
+	server, err := dialer.DialConn(ctx, watched, a.address)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +116,7 @@ func (a account) logIn(ctx context.Context) (_ *session, err error) {
 		return nil, err
 	}
 	pipes, err := server.WithContext(ctx).Mount("IPC$")
-	return &session{Conn: conn, files: files, pipes: pipes}, err
+	return &session{watchedConn: watched, files: files, pipes: pipes}, err
 }
 
 // A connection replaces its session when that is lost. Servers end idle ones. It is safe for concurrent use.
@@ -68,14 +129,18 @@ type connection struct {
 }
 
 // do runs a request, and repeats it once in a new session if the present one is lost.
-func (c *connection) do(ctx context.Context, request func(*session) error) error {
+func (c *connection) do(ctx context.Context, request func(context.Context, *session) error) error {
 	var lost *session
 	for {
 		s, err := c.sessionAfter(ctx, lost)
 		if err != nil {
 			return err
 		}
-		err = request(s)
+		requestCtx, cancel := s.bind(ctx)
+		done := s.await()
+		err = request(requestCtx, s)
+		done()
+		cancel()
 		if !isLost(err) || lost != nil || ctx.Err() != nil {
 			return err
 		}
