@@ -80,7 +80,7 @@ func (a Admin) Export(
 		return result, records.WithHint(err)
 	}
 
-	job := &Export{Links: a.Service.Links, Target: Folder{Root: root}, Progress: progress}
+	job := &Export{Links: a.Service.Links, Target: NewFolder(root), Progress: progress}
 	result, err = job.Run(ctx, authz.AccountID(event.Account))
 	if failed, ok := errors.AsType[*os.PathError](err); ok {
 		err = privatelog.Mark(err, failed.Path)

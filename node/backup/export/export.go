@@ -40,7 +40,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/transfer"
@@ -57,6 +60,10 @@ import (
 const (
 	pageSize    = 500 // entries read per ledger view; no view is held while content is read
 	maxProblems = 100
+
+	// Small files are written concurrently, so that they share the flushes of the disk.
+	smallFileSize   = 256 << 10
+	concurrentFiles = 256
 )
 
 // An Export holds the configuration and state of one export.
@@ -67,7 +74,9 @@ type Export struct {
 	// Sample means that the node has all manifests but only some content, because it comes from a trial restore.
 	Sample bool
 
-	result api.Exported
+	writers *errgroup.Group
+	mu      sync.Mutex // guards result and Progress
+	result  api.Exported
 
 	// The tables of the current directory. Their errors are checked when they are closed.
 	index, authors, members *table
@@ -85,30 +94,34 @@ type driveDir struct {
 // Run exports one account or shared folder, or all of them if only is empty. Unreadable files are skipped and listed in
 // the result.
 func (e *Export) Run(ctx context.Context, only authz.AccountID) (api.Exported, error) {
-	ctx = transfer.Scan(ctx)
 	e.result.Problems = []string{}
+	e.writers, ctx = errgroup.WithContext(transfer.Scan(ctx))
+	e.writers.SetLimit(1 + concurrentFiles)
+	e.writers.Go(func() error { return e.exportDrives(ctx, only) })
+	err := e.writers.Wait()
+	slices.Sort(e.result.Problems)
+	return e.result, err
+}
+
+func (e *Export) exportDrives(ctx context.Context, only authz.AccountID) error {
 	driveDirs, err := e.driveDirs(only)
 	if err != nil {
-		return e.result, err
+		return err
 	}
 	for _, dir := range driveDirs {
 		if err := e.exportDrive(ctx, dir); err != nil {
-			return e.result, err
+			return err
 		}
-		if err := e.exportAccountFile(ctx, dir, "scim.json", encodeSCIMUser); err != nil {
-			return e.result, err
-		}
-		if err := e.exportAccountFile(ctx, dir, "attach-for.txt", encodeAttachList); err != nil {
-			return e.result, err
-		}
-		if err := e.exportAccountFile(ctx, dir, "link-notes.json", e.encodeLinkNotes); err != nil {
-			return e.result, err
-		}
-		if err := e.exportAccountFile(ctx, dir, "lost-links.json", encodeLostLinks); err != nil {
-			return e.result, err
+		err := cmp.Or(
+			e.exportAccountFile(ctx, dir, "scim.json", encodeSCIMUser),
+			e.exportAccountFile(ctx, dir, "attach-for.txt", encodeAttachList),
+			e.exportAccountFile(ctx, dir, "link-notes.json", e.encodeLinkNotes),
+			e.exportAccountFile(ctx, dir, "lost-links.json", encodeLostLinks))
+		if err != nil {
+			return err
 		}
 	}
-	return e.result, nil
+	return nil
 }
 
 // view runs fn in a read-only transaction of the ledger, the cluster's metadata database.
@@ -437,16 +450,30 @@ func (e *Export) exportMessage(ctx context.Context, dir driveDir, id authz.SentM
 	})
 }
 
-// writeIfChanged writes a file unless the target already has it, and increments *count in either case.
+// writeIfChanged writes a file unless the target already has it, and increments *count in either case. For a small
+// file, that happens in the background.
 func (e *Export) writeIfChanged(ctx context.Context, f File, count *int, open func() (io.ReadCloser, error)) error {
-	if !e.Target.Has(f) {
+	if f.Size > smallFileSize {
+		return e.writeAndCount(ctx, f, count, open)
+	}
+	e.writers.Go(func() error { return e.writeAndCount(ctx, f, count, open) })
+	return ctx.Err()
+}
+
+func (e *Export) writeAndCount(ctx context.Context, f File, count *int, open func() (io.ReadCloser, error)) error {
+	isNew := !e.Target.Has(f)
+	if isNew {
 		if err := e.write(f, open); err != nil && !errors.Is(err, errNotSampled) {
 			return e.recordFailure(ctx, f.Path, err)
 		}
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if isNew {
 		e.result.Written++
 		e.result.Bytes += f.Size
 	}
-
 	*count++
 	e.Progress(api.BackupProgress{
 		Contents: e.result.Files + e.result.Deleted + e.result.Versions + e.result.Messages,
@@ -469,6 +496,8 @@ func (e *Export) recordFailure(ctx context.Context, name string, err error) erro
 	if ctx.Err() != nil || isFull(err) {
 		return err
 	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	e.result.Failed++
 	if e.result.Failed <= maxProblems {
 		e.result.Problems = append(e.result.Problems, fmt.Sprintf("%s: %v", name, err))

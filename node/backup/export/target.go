@@ -2,13 +2,18 @@ package export
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"os"
 	"path"
+	"strings"
 	"syscall"
 	"time"
+
+	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
 // A File describes one exported file.
@@ -26,18 +31,32 @@ type Target interface {
 	Folder(name string) error
 	// Has reports whether an earlier export already wrote the file.
 	Has(File) bool
-	// Write stores a file.
+	// Write stores a file. It is called concurrently, with itself and with the other methods.
 	Write(File, io.Reader) error
 	// Index creates the index file of a drive.
 	Index(name string) (io.WriteCloser, error)
 }
 
 // A Folder is a Target on disk. No name or symbolic link can make it write outside its root.
-type Folder struct{ *os.Root }
+type Folder struct {
+	*os.Root
+	syncs *localfs.SyncGroup
+}
 
-// partialName is the temporary name of the file being written. A file is renamed only once it is complete and synced, so a
-// resumed export can skip it.
-const partialName = ".partial"
+// partialPrefix starts the temporary names of the files being written. A file is renamed only once it is complete and
+// synced, so a resumed export can skip it.
+const partialPrefix = ".partial"
+
+// NewFolder returns a Target, and deletes the temporary files of an interrupted run.
+func NewFolder(root *os.Root) Folder {
+	leftovers, _ := fs.Glob(root.FS(), partialPrefix+"*")
+	for _, name := range leftovers {
+		if isOurs := name == partialPrefix || strings.HasPrefix(name, partialPrefix+"-"); isOurs {
+			_ = root.Remove(name)
+		}
+	}
+	return Folder{root, localfs.NewSyncGroup()}
+}
 
 // modTime returns the file's time, with the microseconds replaced by a checksum of f.ContentID. This lets Has notice
 // changed content without reading the file.
@@ -62,13 +81,13 @@ func (d Folder) Write(f File, content io.Reader) error {
 	if f.Executable {
 		mode = 0o700
 	}
-	_ = d.Remove(partialName) // left by an interrupted run
+	partialName := partialPrefix + "-" + rand.Text()
 	out, err := d.OpenFile(partialName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
 
-	if err := d.fillAndRename(out, f, content); err != nil {
+	if err := d.fillAndRename(out, partialName, f, content); err != nil {
 		_ = d.Remove(partialName)
 		return err
 	}
@@ -76,13 +95,18 @@ func (d Folder) Write(f File, content io.Reader) error {
 }
 
 // fillAndRename writes content to the temporary file out, closes it and moves it to f.Path.
-func (d Folder) fillAndRename(out *os.File, f File, content io.Reader) error {
+func (d Folder) fillAndRename(out *os.File, partialName string, f File, content io.Reader) error {
 	_, copyErr := io.Copy(out, content)
-	syncErr := out.Sync()
+	syncErr := d.syncs.Sync(out, f.Size)
 	closeErr := out.Close()
 	timeErr := d.Chtimes(partialName, f.modTime(), f.modTime())
-	mkdirErr := d.Folder(path.Dir(f.Path))
-	if err := cmp.Or(copyErr, syncErr, closeErr, timeErr, mkdirErr); err != nil {
+	if err := cmp.Or(copyErr, syncErr, closeErr, timeErr); err != nil {
+		return err
+	}
+	if d.Rename(partialName, f.Path) == nil { // most files have their folder already
+		return nil
+	}
+	if err := d.Folder(path.Dir(f.Path)); err != nil {
 		return err
 	}
 	return d.Rename(partialName, f.Path)

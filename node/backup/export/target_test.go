@@ -18,15 +18,17 @@ func newTarget(t *testing.T) Folder {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { root.Close() })
-	return Folder{root}
+	return NewFolder(root)
 }
 
 // Has recognises a file from an earlier export only if its size, time and content ID all match.
 func TestResumedExportSkipsOnlyIdenticalFiles(t *testing.T) {
 	target := newTarget(t)
-	if err := target.WriteFile(partialName, []byte("left by an interrupted export"), 0o600); err != nil {
+	if err := target.WriteFile(partialPrefix+"-X", []byte("left by an interrupted export"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	target = NewFolder(target.Root)
+	wantNoPartialFile(t, target)
 
 	file := File{Path: "a/b.txt", Size: 4, Time: time.Unix(1e9, 0), ContentID: []byte("cid")}
 	if err := target.Write(file, strings.NewReader("data")); err != nil {
@@ -64,7 +66,12 @@ func TestFailedWriteKeepsThePreviousFileAndLeavesNoPartialOne(t *testing.T) {
 	if got, err := target.ReadFile(file.Path); err != nil || string(got) != "old" {
 		t.Errorf("after the failed write: got %q, %v; want the old content", got, err)
 	}
-	if _, err := target.Lstat(partialName); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the partial file remains: %v", err)
+	wantNoPartialFile(t, target)
+}
+
+func wantNoPartialFile(t *testing.T, target Folder) {
+	t.Helper()
+	if names, _ := fs.Glob(target.FS(), partialPrefix+"*"); len(names) > 0 {
+		t.Errorf("partial files remain: %v", names)
 	}
 }
