@@ -13,11 +13,13 @@ import (
 // ResolvePaths replaces each path inside a synced folder with the corresponding drive path. Other paths are taken to be
 // drive paths already.
 func ResolvePaths(ctx context.Context, newClient func() (*driveapi.Client, error), paths []string) error {
+	drivePaths := map[string]string{} // of the synced folders
 	for i, path := range paths {
 		if strings.HasPrefix(path, driveapi.PathPrefix) {
 			continue
 		}
-		if FindRoot(path) == "" {
+		dir := FindRoot(path)
+		if dir == "" {
 			relativeToSyncedFolder := !filepath.IsAbs(path) && FindRoot(".") != ""
 			if !relativeToSyncedFolder {
 				continue
@@ -27,21 +29,33 @@ func ResolvePaths(ctx context.Context, newClient func() (*driveapi.Client, error
 				path, driveapi.PathPrefix)
 		}
 
-		client, err := newClient()
-		if err != nil {
-			return err
+		if _, isKnown := drivePaths[dir]; !isKnown {
+			client, err := newClient()
+			if err != nil {
+				return err
+			}
+			drivePaths[dir], err = drivePathOf(ctx, client, dir)
+			if err != nil {
+				return err
+			}
 		}
-		paths[i], err = drivePath(ctx, client, path)
-		if err != nil {
-			return err
+		// Reject symbolic links, or a command would move or delete their target.
+		info, err := os.Lstat(path)
+		if err == nil && info.Mode()&os.ModeSymlink != 0 && RealPath(path) != dir {
+			return fmt.Errorf("%s is a symbolic link, and symbolic links are not synced", path)
+		}
+
+		rel, _ := filepath.Rel(dir, RealPath(path))
+		paths[i] = driveapi.PathPrefix + driveapi.Path(drivePaths[dir]+"/"+filepath.ToSlash(rel))
+		if strings.HasSuffix(path, "/") {
+			paths[i] += "/"
 		}
 	}
 	return nil
 }
 
-// drivePath translates a path inside a synced folder into a drive path. It preserves a trailing slash.
-func drivePath(ctx context.Context, client *driveapi.Client, path string) (string, error) {
-	dir := FindRoot(path)
+// drivePathOf returns the current path of a synced folder in the drive.
+func drivePathOf(ctx context.Context, client *driveapi.Client, dir string) (string, error) {
 	marker, err := readMarker(dir)
 	if err != nil {
 		return "", err
@@ -49,22 +63,9 @@ func drivePath(ctx context.Context, client *driveapi.Client, path string) (strin
 	if err := marker.checkAccount(ctx, client, dir); err != nil {
 		return "", err
 	}
-
 	syncedFolder, err := client.Stat(ctx, marker.Folder, "")
 	if err == nil && syncedFolder.Deleted != nil { // another folder may have its path by now
 		err = fmt.Errorf("the drive's folder for %s is in the trash", dir)
 	}
-	// Reject symbolic links, or a command would move or delete their target.
-	info, statErr := os.Lstat(path)
-	isSymlink := statErr == nil && info.Mode()&os.ModeSymlink != 0
-	if isSymlink && RealPath(path) != dir {
-		err = fmt.Errorf("%s is a symbolic link, and symbolic links are not synced", path)
-	}
-
-	rel, _ := filepath.Rel(dir, RealPath(path))
-	result := driveapi.PathPrefix + driveapi.Path(syncedFolder.Path+"/"+filepath.ToSlash(rel))
-	if strings.HasSuffix(path, "/") {
-		result += "/"
-	}
-	return result, err
+	return syncedFolder.Path, err
 }
