@@ -32,7 +32,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox
 		admin.TestDomain admin.SystemSender
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.LinkWarnings
-		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Lookup
+		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Lookup user.LookupBatch
 		user.DescribeLinks user.SentMessages
 		admin.LDAPStatus admin.Overview admin.SiteConnections admin.FindFolders admin.AccessReport
 		user.Message user.MyShared user.Preview user.Search user.Searchability user.Senders user.UploadState admin.SearchLinks

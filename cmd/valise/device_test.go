@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
@@ -24,47 +26,54 @@ var (
 )
 
 // loginDevice implements "logindevice DIR ADDRESS", which has the effect of "valise login" for an account on the node
-// in DIR. It accepts an invitation, sets a password, creates a token on the devices page, and stores the token.
+// in DIR.
 func loginDevice(ts *testscript.TestScript, _ bool, args []string) {
 	nodeDir, email := ts.MkAbs(args[0]), args[1]
 	invitation, err := api.Dial(nodeDir).InviteAccount(context.Background(), api.InviteAccountRequest{Account: email})
 	ts.Check(err)
+	login := acceptInvitation(ts.Check, invitation.Link)
+	login.Email = email
+	ts.Check(saveLogin(ts.Getenv("XDG_CONFIG_HOME"), login))
+}
+
+// acceptInvitation sets a password, and creates a token on the devices page. check must end the test for an error.
+func acceptInvitation(check func(error), link string) credentials.Login {
 	jar, err := cookiejar.New(nil)
-	ts.Check(err)
+	check(err)
 	browser := &http.Client{Jar: jar}
 
 	readPage := func(resp *http.Response, err error) string {
-		ts.Check(err)
+		check(err)
 		defer resp.Body.Close()
 		page, err := io.ReadAll(resp.Body)
-		ts.Check(err)
+		check(err)
 		return string(page)
 	}
 
 	find := func(pattern *regexp.Regexp, page string) string {
 		match := pattern.FindStringSubmatch(page)
 		if match == nil {
-			ts.Fatalf("%s is not in\n%s", pattern, page)
+			check(fmt.Errorf("%s is not in\n%s", pattern, page))
 		}
 		return match[1]
 	}
 
 	// Accept the invitation by setting a password. Ticking the "keep" box keeps the existing credential.
-	invitationPage := readPage(browser.Get(invitation.Link))
-	readPage(browser.PostForm(invitation.Link, url.Values{
+	invitationPage := readPage(browser.Get(link))
+	readPage(browser.PostForm(link, url.Values{
 		"password": {"four words of mine"},
 		"keep":     {find(keepField, invitationPage)},
 	}))
 
 	// Create a token.
-	site, _, _ := strings.Cut(invitation.Link, "/invitation/")
+	site, _, _ := strings.Cut(link, "/invitation/")
 	devicesPage := readPage(browser.PostForm(site+"/account/devices", url.Values{"label": {"script"}}))
-	token := find(secretField, devicesPage)
+	return credentials.Login{Site: site, Token: find(secretField, devicesPage)}
+}
 
-	// Store it where the client looks for it.
-	data, err := json.Marshal(credentials.Login{Site: site, Email: email, Token: token})
-	ts.Check(err)
-	file := filepath.Join(ts.Getenv("XDG_CONFIG_HOME"), "valise", "login.json")
-	ts.Check(os.MkdirAll(filepath.Dir(file), 0o700))
-	ts.Check(os.WriteFile(file, data, 0o600))
+// saveLogin stores a login where the client looks for it. credentials.Save would use the developer's keyring.
+func saveLogin(configHome string, login credentials.Login) error {
+	data, err := json.Marshal(login)
+	file := filepath.Join(configHome, "valise", "login.json")
+	return errors.Join(err, os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, data, 0o600))
 }

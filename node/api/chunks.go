@@ -20,6 +20,22 @@ type KnownChunks struct {
 	Chunks []KnownChunk `json:"chunks"`
 }
 
+// A ChunkBatch asks for the known chunks of many files at once.
+type ChunkBatch struct {
+	Files []FileChunkNames `json:"files"`
+}
+
+// FileChunkNames is one file of a ChunkBatch.
+type FileChunkNames struct {
+	ID string `json:"id"` // of the file to replace, or of the folder for a new one
+	ChunkNames
+}
+
+// KnownChunkBatch has one result for each file of a ChunkBatch, in the same order.
+type KnownChunkBatch struct {
+	Files []KnownChunks `json:"files"` // empty if a request for that file alone would fail
+}
+
 // A KnownChunk locates a chunk's bytes in the drive.
 type KnownChunk struct {
 	Name    []byte `json:"name"`

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -71,6 +73,13 @@ type LinksRequest struct {
 	All     bool   `json:"all,omitempty"`    // include expired and revoked links
 	Limit   int    `json:"limit,omitempty"`  // 0: 100
 	Before  string `json:"before,omitempty"` // Next of the previous page
+	To      string `json:"to,omitempty"`     // only the links with this current or former recipient
+}
+
+// HasRecipient reports whether address is a current or former recipient of the link.
+func (l LinkStatus) HasRecipient(address string) bool {
+	matches := func(recipient string) bool { return strings.EqualFold(recipient, address) }
+	return slices.ContainsFunc(l.To, matches) || slices.ContainsFunc(l.Former, matches)
 }
 
 // LinksResponse lists links, newest first.

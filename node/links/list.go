@@ -195,6 +195,17 @@ func (a Admin) Links(ctx context.Context, r api.LinksRequest) (api.LinksResponse
 			if !g.Ended(now).IsZero() && !r.All {
 				continue
 			}
+			if r.To != "" {
+				sent, err := d.delivery(g.SentMessage)
+				if err != nil {
+					return err
+				}
+				var recipients api.LinkStatus
+				addRecipients(&g, sent.addresses, &recipients)
+				if !recipients.HasRecipient(r.To) {
+					continue
+				}
+			}
 			if len(resp.Links) == limit {
 				resp.More = true
 				resp.Next = cursorAfter(last)

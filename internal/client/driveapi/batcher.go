@@ -40,8 +40,10 @@ func SmallConcurrency() int {
 // After a batch request has failed as a whole, files are sent individually for a while. That covers proxies
 // with a size limit, and connections that are too unreliable for a long request.
 type Batcher struct {
-	uploads, downloads coalesce.Group[*smallTransfer]
-	requests           chan struct{} // a semaphore
+	uploads, downloads, comparisons coalesce.Group[*smallTransfer]
+
+	requests  chan struct{} // a semaphore
+	chunkKeys sync.Map      // by target.drive; see Client.chunkKeys
 
 	mu          sync.Mutex
 	supported   bool          // the last batch has succeeded
@@ -50,14 +52,15 @@ type Batcher struct {
 	pausedUntil time.Time
 }
 
-// A smallTransfer is the upload or the download of one file.
+// A smallTransfer is the upload, the download or the comparison of one file.
 type smallTransfer struct {
 	ctx    context.Context
 	client *Client
 	alone  func() error // transfers the file with a request of its own
 
-	upload   *smallUpload
-	download *smallDownload
+	upload     *smallUpload
+	download   *smallDownload
+	comparison *smallComparison
 
 	size int64
 	done bool
@@ -80,6 +83,7 @@ func NewBatcher(maxRequests int) *Batcher {
 	}
 	configure(&b.uploads, (*Client).uploadBatch)
 	configure(&b.downloads, (*Client).downloadBatch)
+	configure(&b.comparisons, (*Client).compareBatch)
 	b.uploads.MaxBytes = minBatchBytes
 	return b
 }
@@ -99,10 +103,13 @@ func (c *Client) transfer(ctx context.Context, t *smallTransfer, size int64) err
 	t.ctx = ctx
 	t.client = c
 	t.size = size
-	if t.upload != nil {
+	switch {
+	case t.upload != nil:
 		c.batcher.uploads.Do(t, size)
-	} else {
+	case t.download != nil:
 		c.batcher.downloads.Do(t, size)
+	default:
+		c.batcher.comparisons.Do(t, 0)
 	}
 	if t.done {
 		return t.err

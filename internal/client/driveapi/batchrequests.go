@@ -165,3 +165,29 @@ func receiveFile(files *filebatch.Reader, t *smallTransfer) error {
 	t.finish(err)
 	return nil
 }
+
+type smallComparison struct {
+	names api.FileChunkNames
+	known *api.KnownChunks // receives the result
+}
+
+// compareBatch is a batchSender.
+func (c *Client) compareBatch(ctx context.Context, batch []*smallTransfer) error {
+	var query api.ChunkBatch
+	for _, t := range batch {
+		query.Files = append(query.Files, t.comparison.names)
+	}
+	var result api.KnownChunkBatch
+	err := c.Call(ctx, Request{Method: http.MethodPost, Path: "batch/chunks"}, query, &result)
+	if isUnknownRoute(err) { // the other kinds of batch may work
+		return nil
+	}
+	if err != nil || len(result.Files) != len(batch) {
+		return cmp.Or(err, errBatchResponse)
+	}
+	for i, known := range result.Files {
+		*batch[i].comparison.known = known
+		batch[i].finish(nil)
+	}
+	return nil
+}

@@ -18,7 +18,12 @@
 //
 // # Small files
 //
-// Files under 256 KiB share requests in both directions; see [Batcher].
+// Files under 256 KiB share the requests that upload, download or compare them; see [Batcher].
+//
+// # Listings
+//
+// [Client.ListAll] resolves many paths, and lists many folders or whole trees, in a few requests. With a server of the
+// previous release, it makes one for each lookup.
 //
 // # Failures
 //
@@ -39,7 +44,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -192,40 +196,6 @@ func (c *Client) lookup(ctx context.Context, folder string, q url.Values) (resul
 
 func dropEmptyValues(q url.Values) {
 	maps.DeleteFunc(q, func(_ string, values []string) bool { return values[0] == "" })
-}
-
-// List yields the children of a folder.
-func (c *Client) List(ctx context.Context, folder string) iter.Seq2[api.DriveEntry, error] {
-	return c.pages(ctx, folder, url.Values{})
-}
-
-// Trash yields the trash of the drive that contains folder: the account's own drive, or a shared folder.
-func (c *Client) Trash(ctx context.Context, folder string) iter.Seq2[api.DriveEntry, error] {
-	return c.pages(ctx, folder, url.Values{"trash": {"1"}})
-}
-
-// pages yields the entries of a listing, and fetches further pages as needed.
-func (c *Client) pages(ctx context.Context, folder string, q url.Values) iter.Seq2[api.DriveEntry, error] {
-	return func(yield func(api.DriveEntry, error) bool) {
-		after := ""
-		for {
-			q.Set("after", after)
-			page, err := c.lookup(ctx, folder, q)
-			if err != nil {
-				yield(api.DriveEntry{}, err)
-				return
-			}
-			for _, e := range page.Entries {
-				if !yield(e, nil) {
-					return
-				}
-			}
-			after = page.Next
-			if after == "" {
-				return
-			}
-		}
-	}
 }
 
 // BatchUpdate applies the steps atomically.
@@ -523,15 +493,15 @@ func (c *Client) Copy(ctx context.Context, id string, r api.CopyRequest) (result
 // Sent returns up to limit links that the account has sent, newest first. If to is set, it returns only those for that
 // address.
 func (c *Client) Sent(ctx context.Context, to string, limit int) ([]api.LinkStatus, error) {
-	links, q := []api.LinkStatus{}, url.Values{"all": {"1"}}
+	links, q := []api.LinkStatus{}, url.Values{"all": {"1"}, "to": {to}}
 	for more := true; more && len(links) < limit; {
 		var page api.LinksResponse
 		if err := c.Call(ctx, Request{Method: http.MethodGet, Path: "links", Query: q}, nil, &page); err != nil {
 			return nil, err
 		}
 		for _, link := range page.Links {
-			isOutgoing := link.Writer == "" // Writer is the sender of an incoming message
-			if isOutgoing && (to == "" || wasSentTo(link, to)) {
+			isOutgoing := link.Writer == ""                        // Writer is the sender of an incoming message
+			if isOutgoing && (to == "" || link.HasRecipient(to)) { // release 0.5.0 ignores the filter
 				links = append(links, link)
 			}
 		}
@@ -539,12 +509,6 @@ func (c *Client) Sent(ctx context.Context, to string, limit int) ([]api.LinkStat
 		q.Set("before", page.Next)
 	}
 	return links[:min(limit, len(links))], nil
-}
-
-// wasSentTo reports whether address is a current or former recipient of the link.
-func wasSentTo(link api.LinkStatus, address string) bool {
-	matches := func(recipient string) bool { return strings.EqualFold(recipient, address) }
-	return slices.ContainsFunc(link.To, matches) || slices.ContainsFunc(link.Former, matches)
 }
 
 // UpdateMessage gives the message that has a link the newest version of a file. If cid is set, that version must have it. With live,

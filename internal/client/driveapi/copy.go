@@ -51,6 +51,7 @@ type Copier struct {
 	OnWarnings func([]string) // required with Preview; called before the action, so that the user can interrupt it
 
 	overwritePreviews int
+	foldersToUpload   []folderUpload
 
 	transfers         sync.WaitGroup
 	slots, smallSlots chan struct{}
@@ -223,7 +224,7 @@ func errDuplicateName(name string) error {
 
 // CopyInDrive copies files and folders on the server, without transferring their content.
 func (c *Copier) CopyInDrive(ctx context.Context, from []string, to string) error {
-	sources, err := c.MatchAll(ctx, from)
+	sources, err := c.Match(ctx, from...)
 	if err != nil {
 		return err
 	}
@@ -250,13 +251,20 @@ func (c *Copier) CopyInDrive(ctx context.Context, from []string, to string) erro
 	defer c.removeMarkerIfDone(marker)
 
 	taken := map[string]bool{}
-	for _, e := range sources {
-		if taken[foldName(e.Name)] {
+	sources = slices.DeleteFunc(sources, func(e api.DriveEntry) bool {
+		isDuplicate := taken[foldName(e.Name)]
+		if isDuplicate {
 			c.fail(e.Path, errDuplicateName(e.Name))
-			continue
 		}
 		taken[foldName(e.Name)] = true
+		return isDuplicate
+	})
+	copies := c.copyNewFiles(ctx, &current, sources, folder.ID)
+	for _, e := range sources {
 		c.start(e.Path, func() (api.DriveEntry, error) {
+			if copied, isDone := copies[e.ID]; isDone {
+				return copied, nil
+			}
 			if e.Folder && !c.Recursive {
 				return e, errNotRecursive(e.Path)
 			}
@@ -276,4 +284,38 @@ func (c *Copier) CopyInDrive(ctx context.Context, from []string, to string) erro
 		})
 	}
 	return nil
+}
+
+// copyNewFiles copies, in batches, the files among several sources whose names are free in folder. It returns the copies
+// by the IDs of their sources, including those that exist already. After an error, it leaves the rest to single requests.
+func (c *Copier) copyNewFiles(ctx context.Context, current *Client, sources []api.DriveEntry, folder string) map[string]api.DriveEntry {
+	if len(sources) < 2 || c.Version > 0 {
+		return nil
+	}
+	var lookups []api.Lookup
+	for _, e := range sources {
+		lookups = append(lookups, api.Lookup{In: folder, Path: e.Name})
+	}
+	targets, _ := current.statAll(ctx, lookups)
+
+	copies := map[string]api.DriveEntry{}
+	var steps []api.DriveStep
+	for i, target := range targets {
+		switch e := sources[i]; {
+		case e.Folder:
+		case target.ID == "":
+			steps = append(steps, api.DriveStep{Copy: e.ID, Version: e.Version, In: folder, Name: e.Name})
+		case !target.Folder && target.CID == e.CID:
+			copies[e.ID] = target
+		}
+	}
+	const stepsPerRequest = 250
+	for batch := range slices.Chunk(steps, stepsPerRequest) {
+		c.announce(api.AccessAction{Steps: batch})
+		result, _ := c.BatchUpdate(ctx, batch...)
+		for i, copied := range result.Entries {
+			copies[batch[i].Copy] = copied
+		}
+	}
+	return copies
 }

@@ -25,7 +25,7 @@ import (
 
 // Download copies files and folders from the drive to a local path, or to c.Out if that path is "-".
 func (c *Copier) Download(ctx context.Context, from []string, to string) error {
-	sources, err := c.MatchAll(ctx, from)
+	sources, err := c.Match(ctx, from...)
 	if err != nil {
 		return err
 	}
@@ -68,6 +68,7 @@ func (c *Copier) downloadAll(ctx context.Context, sources []api.DriveEntry, to s
 	}
 
 	taken := map[string]bool{}
+	pending := folderCopies{}
 	for _, e := range sources {
 		target := to
 		if intoFolder {
@@ -77,10 +78,13 @@ func (c *Copier) downloadAll(ctx context.Context, sources []api.DriveEntry, to s
 			c.fail(e.Path, errDuplicateName(e.Name))
 			continue
 		}
-		if err := c.download(ctx, e, target); err != nil {
+		if err := c.download(ctx, e, target, pending); err != nil {
 			return err
 		}
 		taken[target] = true
+	}
+	if err := c.downloadFolders(ctx, pending); err != nil {
+		return err
 	}
 
 	c.removeMarkerIfDone(marker)
@@ -113,37 +117,61 @@ func localName(name string) string {
 	return strings.ReplaceAll(localfs.SystemNameRules().Substitute(name), "/", "_")
 }
 
-// download starts downloading e. It returns only errors that abort the whole copy.
-func (c *Copier) download(ctx context.Context, e api.DriveEntry, to string) error {
+// folderCopies holds the local folders that wait for the listing of a folder in the drive, by the ID of that one. A
+// folder has several if it is both a source and inside another.
+type folderCopies map[string][]folderCopy
+
+type folderCopy struct{ from, to string } // paths
+
+// download starts downloading a file, or creates a folder and adds it to pending. It returns only errors that abort the
+// whole copy.
+func (c *Copier) download(ctx context.Context, e api.DriveEntry, to string, pending folderCopies) error {
 	if !e.Folder {
 		c.adjustTotal(e.Size)
 		c.startFile(e.Path, e.Size, func() (api.DriveEntry, error) { return e, c.downloadFile(ctx, e, to) })
-		return c.abortError(ctx)
-	}
-
-	if !c.Recursive {
+	} else if !c.Recursive {
 		c.fail(e.Path, errNotRecursive(e.Path))
-		return nil
-	}
-	if err := c.createLocalFolder(to); err != nil && !errors.Is(err, fs.ErrExist) {
+	} else if err := c.createLocalFolder(to); err != nil && !errors.Is(err, fs.ErrExist) {
 		c.fail(e.Path, err)
-		return nil
+	} else {
+		pending[e.ID] = append(pending[e.ID], folderCopy{e.Path, to})
 	}
+	return c.abortError(ctx)
+}
 
-	children, err := c.listByName(ctx, e.ID)
-	if err != nil {
-		return err
+// downloadFolders starts downloading all that is inside the pending folders.
+func (c *Copier) downloadFolders(ctx context.Context, pending folderCopies) error {
+	var lookups []api.Lookup
+	for _, id := range slices.Sorted(maps.Keys(pending)) {
+		lookups = append(lookups, api.Lookup{In: id, Recursive: true})
 	}
+	for folder, err := range c.ListAll(ctx, lookups...) {
+		if err != nil {
+			return err
+		}
+		copies := pending[folder.Entry.ID]
+		delete(pending, folder.Entry.ID)
+		for _, local := range copies {
+			if err := c.downloadChildren(ctx, folder.Entries, local, pending); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *Copier) downloadChildren(ctx context.Context, children []api.DriveEntry, folder folderCopy, pending folderCopies) error {
+	slices.SortFunc(children, func(a, b api.DriveEntry) int { return strings.Compare(a.Name, b.Name) })
 	taken := map[string]bool{}
-	for _, name := range slices.Sorted(maps.Keys(children)) {
-		child := children[name]
-		child.Path = path.Join(e.Path, name)
-		if taken[foldName(localName(name))] { // by a substitute
-			c.fail(child.Path, errDuplicateName(localName(name)))
+	for _, child := range children {
+		child.Path = path.Join(folder.from, child.Name)
+		name := localName(child.Name)
+		if taken[foldName(name)] { // by a substitute
+			c.fail(child.Path, errDuplicateName(name))
 			continue
 		}
-		taken[foldName(localName(name))] = true
-		if err := c.download(ctx, child, filepath.Join(to, localName(name))); err != nil {
+		taken[foldName(name)] = true
+		if err := c.download(ctx, child, filepath.Join(folder.to, name), pending); err != nil {
 			return err
 		}
 	}
@@ -156,20 +184,6 @@ func (c *Copier) createLocalFolder(name string) error {
 		return err
 	}
 	return os.Chmod(name, 0o777&^c.Umask)
-}
-
-func (c *Copier) listByName(ctx context.Context, folder string) (entries map[string]api.DriveEntry, err error) {
-	err = c.retry(ctx, func() (int64, error) {
-		entries = map[string]api.DriveEntry{}
-		for e, err := range c.List(ctx, folder) {
-			if err != nil {
-				return 0, err
-			}
-			entries[e.Name] = e
-		}
-		return 0, nil
-	})
-	return entries, err
 }
 
 // downloadModTime returns the modification time for a downloaded file. It keeps the whole seconds, and the fraction

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
@@ -22,93 +23,95 @@ func Path(arg string) string { return path.Clean("/" + strings.TrimPrefix(arg, P
 
 // Find returns the entry at a path; "" is the root.
 func (c *Client) Find(ctx context.Context, name string) (api.DriveEntry, error) {
-	name = Path(name)
-	e, err := c.Stat(ctx, "", name)
+	e, err := c.Stat(ctx, "", Path(name))
 	if Status(err) == http.StatusNotFound {
-		detail := fmt.Sprintf("%q does not exist in the drive", name)
-		if !c.At.IsZero() {
-			detail = fmt.Sprintf("%q did not exist in the drive at %s", name, c.At.Local().Format("2006-01-02 15:04"))
-		}
-		err = &api.Problem{
-			Status: http.StatusNotFound,
-			Detail: detail,
-			Hint:   `run "valise ls" to list your files`,
-		}
+		err = c.errMissing(Path(name))
 	}
 	return e, err
 }
 
-// Match returns the entries that a path refers to. * and ? are wildcards as in a shell, unless an entry has that
-// literal name. Brackets are not special, because they are common in names.
-func (c *Client) Match(ctx context.Context, arg string) ([]api.DriveEntry, error) {
-	pattern := Path(arg)
-	e, err := c.Find(ctx, pattern)
-	hasWildcards := strings.ContainsAny(pattern, "*?")
-	if Status(err) != http.StatusNotFound || !hasWildcards {
-		return []api.DriveEntry{e}, err
+func (c *Client) errMissing(name string) error {
+	detail := fmt.Sprintf("%q does not exist in the drive", name)
+	if !c.At.IsZero() {
+		detail = fmt.Sprintf("%q did not exist in the drive at %s", name, c.At.Local().Format("2006-01-02 15:04"))
 	}
+	return &api.Problem{Status: http.StatusNotFound, Detail: detail, Hint: `run "valise ls" to list your files`}
+}
 
-	// Expand the pattern one path component at a time.
-	matches := []api.DriveEntry{{ID: api.DriveTop, Folder: true}}
-	for part := range strings.SplitSeq(pattern, "/") {
-		var next []api.DriveEntry
-		for _, folder := range matches {
-			if !folder.Folder {
-				continue
-			}
-			children, err := c.matchChildren(ctx, folder, part, arg)
+// Match returns the entries that some paths refer to. * and ? are wildcards as in a shell, unless an entry has that
+// literal name. Brackets are not special, because they are common in names.
+func (c *Client) Match(ctx context.Context, args ...string) (all []api.DriveEntry, err error) {
+	var lookups []api.Lookup
+	for _, arg := range args {
+		lookups = append(lookups, api.Lookup{Path: Path(arg)})
+	}
+	literals, err := c.statAll(ctx, lookups)
+	if err != nil {
+		return nil, err
+	}
+	for i, literal := range literals {
+		pattern := lookups[i].Path
+		if literal.ID != "" {
+			all = append(all, literal)
+			continue
+		}
+		if !strings.ContainsAny(pattern, "*?") {
+			return nil, c.errMissing(pattern)
+		}
+		matches := []api.DriveEntry{{ID: api.DriveTop, Folder: true}}
+		for component := range strings.SplitSeq(pattern, "/") {
+			matches, err = c.matchChildren(ctx, matches, component)
 			if err != nil {
 				return nil, err
 			}
-			next = append(next, children...)
 		}
-		matches = next
-	}
-
-	if len(matches) == 0 {
-		return nil, fmt.Errorf("nothing in the drive matches %q", pattern)
-	}
-	return matches, nil
-}
-
-// matchChildren returns the children of folder that match one component of a pattern. arg is the whole pattern,
-// for error messages.
-func (c *Client) matchChildren(
-	ctx context.Context, folder api.DriveEntry, component, arg string,
-) ([]api.DriveEntry, error) {
-	if literal, err := c.Stat(ctx, folder.ID, component); err == nil {
-		return []api.DriveEntry{literal}, nil
-	}
-
-	pattern := strings.ReplaceAll(foldName(component), "[", `\[`)
-	var matches []api.DriveEntry
-	for child, err := range c.List(ctx, folder.ID) {
-		if err != nil {
-			return nil, err
-		}
-		matched, err := path.Match(pattern, foldName(child.Name))
-		if err != nil {
-			return nil, fmt.Errorf("%q: %w", arg, err)
-		}
-		if matched {
-			child.Path = path.Join(folder.Path, child.Name)
-			child.Drive = DriveIn(folder)
-			matches = append(matches, child)
-		}
-	}
-	return matches, nil
-}
-
-// MatchAll concatenates the results of Match for each argument.
-func (c *Client) MatchAll(ctx context.Context, args []string) (all []api.DriveEntry, err error) {
-	for _, arg := range args {
-		matches, err := c.Match(ctx, arg)
-		if err != nil {
-			return nil, err
+		if len(matches) == 0 {
+			return nil, fmt.Errorf("nothing in the drive matches %q", pattern)
 		}
 		all = append(all, matches...)
 	}
 	return all, nil
+}
+
+// matchChildren returns the children of some entries that match one component of a pattern.
+func (c *Client) matchChildren(ctx context.Context, parents []api.DriveEntry, component string) (matches []api.DriveEntry, _ error) {
+	hasWildcards := strings.ContainsAny(component, "*?")
+	var lookups []api.Lookup
+	for _, parent := range parents {
+		if parent.Folder && hasWildcards {
+			lookups = append(lookups, api.Lookup{In: parent.ID})
+		} else if parent.Folder {
+			lookups = append(lookups, api.Lookup{In: parent.ID, Path: component})
+		}
+	}
+	if !hasWildcards {
+		matches, err := c.statAll(ctx, lookups)
+		return slices.DeleteFunc(matches, func(e api.DriveEntry) bool { return e.ID == "" }), err
+	}
+
+	literal := foldName(component)
+	pattern := strings.ReplaceAll(literal, "[", `\[`)
+	for folder, err := range c.ListAll(ctx, lookups...) {
+		if err != nil {
+			return nil, err
+		}
+		hasLiteral := slices.ContainsFunc(folder.Entries, func(e api.DriveEntry) bool { return foldName(e.Name) == literal })
+		for _, child := range folder.Entries {
+			matched := foldName(child.Name) == literal
+			if !hasLiteral {
+				matched, err = path.Match(pattern, foldName(child.Name))
+			}
+			if err != nil {
+				return nil, fmt.Errorf("%q: %w", component, err)
+			}
+			if matched {
+				child.Path = path.Join(folder.Entry.Path, child.Name)
+				child.Drive = DriveIn(folder.Entry)
+				matches = append(matches, child)
+			}
+		}
+	}
+	return matches, nil
 }
 
 // Destination resolves the target of a copy or move. If arg is an existing folder, it returns that folder and an empty

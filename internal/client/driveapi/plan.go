@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/localfs"
@@ -97,8 +98,8 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 	// Fetch the keys that determine chunk boundaries and names, and split the file as the server would.
 	entryID := cmp.Or(t.existing.ID, t.folder, api.DriveTop)
 	request := Request{Method: http.MethodGet, Path: drivePath(entryID) + "/chunks"}
-	var serverKeys api.ChunkKeys
-	if err := c.Call(ctx, request, nil, &serverKeys); err != nil {
+	serverKeys, err := c.chunkKeys(ctx, request, t.drive)
+	if err != nil {
 		return plan{file: f, interrupted: !isClientError(err)}
 	}
 
@@ -116,7 +117,9 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 	request.Method = http.MethodPost
 	for batch := range slices.Chunk(names, api.MaxChunkNames) {
 		var resp api.KnownChunks
-		if err := c.Call(ctx, request, api.ChunkNames{Names: batch}, &resp); err != nil {
+		query := &smallComparison{api.FileChunkNames{ID: entryID, Names: batch}, &resp}
+		alone := func() error { return c.Call(ctx, request, query.names.ChunkNames, &resp) }
+		if err := c.transfer(ctx, &smallTransfer{comparison: query, alone: alone}, f.stamp.Size); err != nil {
 			return plan{file: f, interrupted: !isClientError(err)}
 		}
 		if f.changed() {
@@ -125,6 +128,26 @@ func (c *Client) compare(ctx context.Context, f *stableFile, t target) plan {
 		known = append(known, resp.Chunks...)
 	}
 	return buildPlan(f, chunks, known, t.existing)
+}
+
+// chunkKeys requests the keys of a drive, once for all files of a Batcher. Outdated keys only cause a full upload.
+func (c *Client) chunkKeys(ctx context.Context, request Request, drive string) (api.ChunkKeys, error) {
+	fetch := sync.OnceValues(func() (keys api.ChunkKeys, err error) {
+		err = c.Call(ctx, request, nil, &keys)
+		return keys, err
+	})
+	if c.batcher == nil || drive == "" {
+		return fetch()
+	}
+	shared, isForOtherFile := c.batcher.chunkKeys.LoadOrStore(drive, fetch)
+	keys, err := shared.(func() (api.ChunkKeys, error))()
+	if err != nil && isForOtherFile { // the error may concern only that file
+		return fetch()
+	}
+	if err != nil {
+		c.batcher.chunkKeys.Delete(drive)
+	}
+	return keys, err
 }
 
 // buildPlan turns a file's chunks into a plan that copies the known ones on the server, and uploads the others.

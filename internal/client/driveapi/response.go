@@ -77,6 +77,8 @@ func lacksRequiredField(result any) bool {
 		return r.Cursor == ""
 	case *api.Listing:
 		return r.Entry.ID == ""
+	case *api.Listings:
+		return len(r.Results) == 0
 	case *api.DriveEntry:
 		return r.ID == "" && r.Name == ""
 	case *api.BatchResult:

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -48,7 +47,7 @@ func (c *Copier) Upload(ctx context.Context, from []string, to string) error {
 
 // uploadAll starts uploading local paths into folder. If name is "", each keeps its own name. The path "-" is c.In.
 func (c *Copier) uploadAll(ctx context.Context, from []string, folder api.DriveEntry, name string) error {
-	taken := map[string]bool{}
+	var lookups []api.Lookup
 	for _, source := range from {
 		if source == "-" && name == "" {
 			return errors.New("standard input needs a destination file name, such as drive:notes.txt")
@@ -57,21 +56,25 @@ func (c *Copier) uploadAll(ctx context.Context, from []string, folder api.DriveE
 		if err != nil {
 			return err
 		}
-		t := target{folder: folder.ID, name: cmp.Or(name, filepath.Base(full))}
+		lookups = append(lookups, api.Lookup{In: folder.ID, Path: cmp.Or(name, filepath.Base(full))})
+	}
+	existing, err := c.statAll(ctx, lookups)
+	if err != nil {
+		return err
+	}
+
+	taken := map[string]bool{}
+	for i, source := range from {
+		t := targetIn(folder, lookups[i].Path)
 		if taken[t.name] && !c.KeepBoth {
 			c.fail(source, errDuplicateName(t.name))
 			continue
 		}
 		taken[t.name] = true
-
-		t.existing, err = c.Stat(ctx, t.folder, t.name)
-		if err != nil && Status(err) != http.StatusNotFound {
-			return err
-		}
 		// A name that differs only in case belongs to another file. Do not replace it; the server will reject the
 		// upload.
-		if name == "" && t.existing.Name != t.name {
-			t.existing = api.DriveEntry{}
+		if name != "" || existing[i].Name == t.name {
+			t.existing = existing[i]
 		}
 
 		if source == "-" {
@@ -80,13 +83,18 @@ func (c *Copier) uploadAll(ctx context.Context, from []string, folder api.DriveE
 				const unknownSize = 0
 				return c.Store(ctx, t.folder, t.name, c.baseCID(t), io.TeeReader(c.In, c), unknownSize)
 			})
-			continue
-		}
-		if err := c.upload(ctx, source, t); err != nil {
+		} else if err := c.upload(ctx, source, t); err != nil {
 			return err
 		}
 	}
-	return nil
+
+	// Each round adds the subfolders that it finds.
+	for len(c.foldersToUpload) > 0 && err == nil {
+		round := c.foldersToUpload[:min(len(c.foldersToUpload), foldersPerRound)]
+		c.foldersToUpload = c.foldersToUpload[len(round):]
+		err = c.uploadFolders(ctx, round)
+	}
+	return err
 }
 
 // A target is the destination of an upload.
@@ -94,8 +102,12 @@ type target struct {
 	folder, name string
 	existing     api.DriveEntry // the current file at the destination, if any
 	attributes   api.Attributes // not sent if zero
-	isNewFolder  bool           // this copy has just created existing
+	drive        string         // identifies the drive of folder, if that is known
 	marker       string         // see File.Marker
+}
+
+func targetIn(folder api.DriveEntry, name string) target {
+	return target{folder: folder.ID, name: name, drive: cmp.Or(DriveIn(folder), api.DriveTop)}
 }
 
 // query adds the target's attributes to q.
@@ -118,7 +130,7 @@ func (c *Copier) baseCID(t target) string {
 	return t.existing.CID
 }
 
-// upload starts uploading source. It returns only errors that abort the whole copy.
+// upload starts uploading a file, or queues a folder. It returns only errors that abort the whole copy.
 func (c *Copier) upload(ctx context.Context, source string, t target) error {
 	info, err := os.Stat(source)
 	switch {
@@ -136,7 +148,7 @@ func (c *Copier) upload(ctx context.Context, source string, t target) error {
 	case !c.Recursive:
 		err = errNotRecursive(source)
 	default:
-		err = c.uploadFolder(ctx, source, t)
+		c.foldersToUpload = append(c.foldersToUpload, folderUpload{source: source, target: t})
 	}
 	if err != nil {
 		c.fail(source, err)
@@ -144,93 +156,112 @@ func (c *Copier) upload(ctx context.Context, source string, t target) error {
 	return c.abortError(ctx)
 }
 
-// uploadFolder creates the target folder if necessary, and starts uploading its children.
-func (c *Copier) uploadFolder(ctx context.Context, source string, t target) error {
-	children, err := os.ReadDir(source)
-	if err != nil {
-		return err
-	}
-	if t.existing.Shared || t.existing.Outsiders.IsLinked() {
-		c.announce(api.AccessAction{ID: t.existing.ID, Upload: true})
-	}
-	folder, err := c.makeFolder(ctx, t)
-	if err != nil {
-		return err
-	}
-	existing := map[string]api.DriveEntry{}
-	if !t.isNewFolder {
-		existing, err = c.listByName(ctx, folder.ID)
-		if err != nil {
-			return err
+// foldersPerRound is the number of folders that share the requests that create or list them.
+const foldersPerRound = 250
+
+// A folderUpload is a local folder with its destination.
+type folderUpload struct {
+	source string
+	target
+	children []fs.DirEntry
+}
+
+// uploadFolders lists or creates the targets of some folders, and uploads their children. It returns only errors that
+// abort the whole copy.
+func (c *Copier) uploadFolders(ctx context.Context, folders []folderUpload) error {
+	var present, missing []folderUpload
+	var lookups []api.Lookup
+	for _, f := range folders {
+		var err error
+		f.children, err = os.ReadDir(f.source)
+		if err == nil && (f.existing.Shared || f.existing.Outsiders.IsLinked()) {
+			c.announce(api.AccessAction{ID: f.existing.ID, Upload: true})
+		}
+		switch {
+		case err != nil:
+			c.fail(f.source, err)
+		case f.existing.Folder && f.existing.Name == f.name:
+			present = append(present, f)
+			lookups = append(lookups, api.Lookup{In: f.existing.ID})
+		case !utf8.ValidString(f.name): // JSON encoding would alter the name
+			c.fail(f.source, errors.New("the name is not valid UTF-8"))
+		default:
+			missing = append(missing, f)
 		}
 	}
 
-	created := c.makeSubfolders(ctx, folder.ID, children, existing)
-	for _, e := range children {
-		child := filepath.Join(source, e.Name())
-		if e.Type()&fs.ModeSymlink != 0 && isFolder(child) {
-			c.fail(child, errors.New("symbolic links to folders are not followed"))
-			continue
+	for listing, err := range c.ListAll(ctx, lookups...) {
+		if err := c.uploadChildren(ctx, present[0], listing, err); err != nil {
+			return err
 		}
-		childTarget := target{folder: folder.ID, name: e.Name(), existing: existing[e.Name()]}
-		if subfolder, ok := created[e.Name()]; ok {
-			childTarget.existing = subfolder
-			childTarget.isNewFolder = true
+		present = present[1:]
+	}
+	return c.uploadNewFolders(ctx, missing)
+}
+
+// uploadNewFolders creates the targets of some folders, and uploads their children. If the request fails, it
+// tries each half, to find the folder at fault.
+func (c *Copier) uploadNewFolders(ctx context.Context, folders []folderUpload) error {
+	if len(folders) == 0 {
+		return c.abortError(ctx)
+	}
+	var steps []api.DriveStep
+	for _, f := range folders {
+		steps = append(steps, api.DriveStep{Make: f.name, In: f.folder})
+	}
+	var created api.BatchResult
+	create := func() (_ int64, err error) {
+		created, err = c.BatchUpdate(ctx, steps...)
+		return 0, err
+	}
+	var err error
+	if half := len(folders) / 2; half == 0 {
+		err = c.retry(ctx, create)
+	} else if _, err := create(); err != nil {
+		if err := c.uploadNewFolders(ctx, folders[:half]); err != nil {
+			return err
 		}
-		if err := c.upload(ctx, child, childTarget); err != nil {
-			break // the caller checks abortError itself
+		return c.uploadNewFolders(ctx, folders[half:])
+	}
+
+	for i, f := range folders {
+		var folder api.Listing
+		folderErr := err
+		if err == nil {
+			folder.Entry = created.Entries[i]
+		}
+		if err == nil && folder.Entry.Name != f.name {
+			folderErr = fmt.Errorf("the name conflicts with the existing folder %q", folder.Entry.Name)
+		}
+		if err := c.uploadChildren(ctx, f, folder, folderErr); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// makeFolder returns the folder at t, which it creates if necessary.
-func (c *Copier) makeFolder(ctx context.Context, t target) (folder api.DriveEntry, err error) {
-	if t.existing.Folder && t.existing.Name == t.name {
-		return t.existing, nil
+// uploadChildren uploads the children of f to a folder, or reports folderErr. It returns only errors that abort the
+// whole copy.
+func (c *Copier) uploadChildren(ctx context.Context, f folderUpload, folder api.Listing, folderErr error) error {
+	if folderErr != nil {
+		c.fail(f.source, folderErr)
+		return c.abortError(ctx)
 	}
-	if !utf8.ValidString(t.name) { // JSON encoding would alter the name
-		return folder, errors.New("the name is not valid UTF-8")
+	existing := map[string]api.DriveEntry{}
+	for _, e := range folder.Entries {
+		existing[e.Name] = e
 	}
-
-	var created api.BatchResult
-	err = c.retry(ctx, func() (_ int64, err error) {
-		created, err = c.BatchUpdate(ctx, api.DriveStep{Make: t.name, In: t.folder})
-		return 0, err
-	})
-	if err != nil {
-		return folder, err
-	}
-	folder = created.Entries[0]
-	if folder.Name != t.name {
-		return folder, fmt.Errorf("the name conflicts with the existing folder %q", folder.Name)
-	}
-	return folder, nil
-}
-
-// makeSubfolders creates the missing folders among children with few requests, and returns them by name. It omits those
-// of a failed request, so that makeFolder reports the one at fault.
-func (c *Copier) makeSubfolders(
-	ctx context.Context, parent string, children []fs.DirEntry, existing map[string]api.DriveEntry,
-) map[string]api.DriveEntry {
-	var steps []api.DriveStep
-	for _, e := range children {
-		if e.IsDir() && existing[e.Name()].ID == "" && utf8.ValidString(e.Name()) {
-			steps = append(steps, api.DriveStep{Make: e.Name(), In: parent})
+	for _, e := range f.children {
+		child := filepath.Join(f.source, e.Name())
+		t := targetIn(folder.Entry, e.Name())
+		t.existing = existing[t.name]
+		if e.Type()&fs.ModeSymlink != 0 && isFolder(child) {
+			c.fail(child, errors.New("symbolic links to folders are not followed"))
+		} else if err := c.upload(ctx, child, t); err != nil {
+			return err
 		}
 	}
-
-	const stepsPerRequest = 100
-	created := map[string]api.DriveEntry{}
-	for batch := range slices.Chunk(steps, stepsPerRequest) {
-		result, _ := c.BatchUpdate(ctx, batch...)
-		for _, folder := range result.Entries {
-			if existing[folder.Name].ID == "" { // a name in another case yields the existing folder
-				created[folder.Name] = folder
-			}
-		}
-	}
-	return created
+	return nil
 }
 
 func isFolder(path string) bool {

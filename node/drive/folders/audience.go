@@ -177,7 +177,6 @@ type marker struct {
 	view      view
 	audiences audience.Marker
 	seesLinks bool
-	loaded    map[authz.FileID]*drivetree.Entry
 }
 
 func (f *Folders) newMarker(tx *replication.Tx, caller authtypes.Caller, now time.Time) marker {
@@ -188,39 +187,48 @@ func (f *Folders) newMarker(tx *replication.Tx, caller authtypes.Caller, now tim
 	}
 }
 
-func (m marker) mark(id string) (mark api.Outsiders, err error) {
-	if !m.seesLinks {
-		return mark, nil
+// mark returns the mark of the entry with an ID.
+func (m marker) mark(id string) (api.Outsiders, error) {
+	e, err := m.view.ByID(authz.FileID(id))
+	if errors.Is(err, drivetree.ErrNotFound) {
+		return api.Outsiders{}, nil
 	}
-	var e driveview.Entry
-	if loaded := m.loaded[authz.FileID(id)]; loaded != nil {
-		e.Entry = *loaded
-	} else {
-		e, err = m.view.ByID(authz.FileID(id))
+	if err != nil {
+		return api.Outsiders{}, err
 	}
-	if err == nil && e.Parent != driveview.SharedWithMeID {
-		mark, err = m.audiences.Mark(e.Entry)
+	return m.markOf(e.Entry)
+}
+
+func (m marker) markOf(e drivetree.Entry) (api.Outsiders, error) {
+	if !m.seesLinks || e.Parent == driveview.SharedWithMeID {
+		return api.Outsiders{}, nil
 	}
+	mark, err := m.audiences.Mark(e)
 	if errors.Is(err, drivetree.ErrNotFound) { // "Shared with me", or a folder that is being handed over
 		return mark, nil
 	}
 	return mark, err
 }
 
-// markEntries sets the Outsiders field of the entries in some lists. loaded holds any that need no lookup.
-func (f *Folders) markEntries(caller authtypes.Caller, loaded []drivetree.Entry, lists ...[]api.DriveEntry) error {
+// marking returns a converter that also sets the Outsiders field.
+func (m marker) marking(convert converter) converter {
+	return func(e drivetree.Entry) (api.DriveEntry, error) {
+		entry, err := convert(e)
+		if err == nil {
+			entry.Outsiders, err = m.markOf(e)
+		}
+		return entry, err
+	}
+}
+
+// markEntries sets the Outsiders field of some entries.
+func (f *Folders) markEntries(caller authtypes.Caller, entries []api.DriveEntry) error {
 	return f.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		m := f.newMarker(tx, caller, f.Cluster.Now())
-		m.loaded = make(map[authz.FileID]*drivetree.Entry, len(loaded))
-		for i := range loaded {
-			m.loaded[loaded[i].ID] = &loaded[i]
-		}
-		for _, entries := range lists {
-			for i, e := range entries {
-				entries[i].Outsiders, err = m.mark(e.ID)
-				if err != nil {
-					return err
-				}
+		for i, e := range entries {
+			entries[i].Outsiders, err = m.mark(e.ID)
+			if err != nil {
+				return err
 			}
 		}
 		return nil

@@ -66,6 +66,11 @@ func (f *Folders) arrangeAnd(
 		return finish(tx)
 	})
 
+	for i, s := range steps {
+		if err == nil && s.Copy != "" {
+			f.auditCopy(caller, s.Copy, result.Entries[i].ID)
+		}
+	}
 	if err == nil && len(deleted) > 0 {
 		err = f.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			return f.reportDeletionImpact(tx, caller, &result, deleted, f.Cluster.Now())

@@ -33,7 +33,7 @@ func (f *Folders) searchContent(ctx context.Context, r api.SearchRequest, q driv
 		},
 	})
 	if err == nil && r.Outsiders {
-		err = f.markEntries(r.By, nil, result.Entries)
+		err = f.markEntries(r.By, result.Entries)
 	}
 	return result, err
 }

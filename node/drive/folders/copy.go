@@ -168,14 +168,15 @@ func (f *Folders) copyInBatches(ctx context.Context, job *copyJob) (api.DriveEnt
 	}
 
 	if created.ID != "" {
-		f.AuditLog.Record(auditchain.Event{
-			Action:  adminlog.FileStored,
-			Outcome: "copied",
-			Account: string(job.caller.Account),
-			Files:   []string{job.sourceID, created.ID},
-		})
+		f.auditCopy(job.caller, job.sourceID, created.ID)
 	}
 	return created, nil
+}
+
+func (f *Folders) auditCopy(caller authtypes.Caller, source, copied string) {
+	f.AuditLog.Record(auditchain.Event{
+		Action: adminlog.FileStored, Outcome: "copied", Account: string(caller.Account), Files: []string{source, copied},
+	})
 }
 
 // list returns an entry and its descendants, including the contents of shared folders. Each descendant's Parent is the

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/drivetx"
@@ -17,7 +18,12 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-const defaultPageSize = 1000 // entries per response
+// Entries per response.
+const (
+	defaultPageSize   = 1000
+	batchPageSize     = 10_000
+	pastBatchPageSize = 50_000 // each request must first undo all later changes
+)
 
 // afterAttachments is the page cursor that follows the Attachments folder, which is listed first in the root folder. It
 // is not a valid entry name.
@@ -27,72 +33,126 @@ const afterAttachments = "/"
 // returns one page of its children. r.At selects a past state, and r.Fresh makes this node catch up with the cluster
 // first.
 func (f *Folders) Lookup(ctx context.Context, r api.LookupRequest) (result api.Listing, err error) {
-	if r.Fresh && !f.catchUp(ctx) {
-		return result, replication.ErrNoQuorum
-	}
-	if !r.At.IsZero() {
-		return f.lookupPast(ctx, r)
-	}
-	if in := driveview.FolderID(r.In); in == drivetree.Top || in == driveview.SharedWithMeID {
-		f.Members.AcceptInvitations(ctx, r.By.Account)
-	}
-
-	var children []drivetree.Entry // kept for marking, which would otherwise load them again
-	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
-		result = api.Listing{Entries: []api.DriveEntry{}}
-		children = nil
-		v := viewOf(tx, r.By)
-		entry, err := v.Lookup(driveview.FolderID(r.In), r.Path)
-		if errors.Is(err, drivetree.ErrNotFound) && v.permanentlyDeleted(authz.FileID(r.In)) {
-			return api.ErrGone
-		}
-		if err != nil {
-			return err
-		}
-
-		if entry.ID == driveview.SharedWithMeID {
-			result.Entry = driveview.APIEntry(entry.Entry)
-			result.Entry.Path = entry.Name
-			return fillPage(&result, r, v.SharedFiles(r.After), func(e drivetree.Entry) (api.DriveEntry, error) {
-				return v.DescribeSharedFile(e), nil
-			})
-		}
-
-		entry.Deleted, err = drivetree.DeletedAt(tx, entry.ID) // also set if an ancestor is in the trash
-		if err != nil {
-			return err
-		}
-		result.Entry, err = v.EntryWithPath(entry.Entry)
-		if err != nil || !entry.Folder {
-			return err
-		}
-
-		drive, folder := entry.ChildLocation()
-		if r.Trash || folder == drivetree.Trash {
-			return fillPage(&result, r, v.trash(drive, r.After), v.EntryWithPath)
-		}
-		return v.fillFolderPage(&result, r, folder, func(after string) iter.Seq2[drivetree.Entry, error] {
-			list := v.Filter(drivetree.List(tx, drive, folder, after))
-			if !r.Outsiders {
-				return list
-			}
-			return func(yield func(drivetree.Entry, error) bool) {
-				for e, err := range list {
-					children = append(children, e)
-					if !yield(e, err) {
-						return
-					}
-				}
-			}
-		})
+	batch := api.LookupBatch{Lookups: []api.Lookup{{In: r.In}}, At: r.At, Fresh: r.Fresh, Outsiders: r.Outsiders}
+	err = f.withLookup(ctx, r.By, batch, func(lookup lookupFunc) (err error) {
+		result, err = lookup(r)
+		return err
 	})
-	if err == nil && r.Outsiders {
-		self := []api.DriveEntry{result.Entry}
-		err = f.markEntries(r.By, children, self, result.Entries)
-		result.Entry = self[0]
-	}
 	return result, err
 }
+
+// LookupBatch is Lookup for many entries, in one snapshot. It ends when the response is full, or before a lookup that
+// fails. It fails itself if that is the first one. A missing entry is no failure.
+func (f *Folders) LookupBatch(ctx context.Context, caller authtypes.Caller, batch api.LookupBatch) (result api.Listings, err error) {
+	attempts := 0
+	err = f.withLookup(ctx, caller, batch, func(lookup lookupFunc) error {
+		attempts++
+		result = api.Listings{Results: []api.LookupResult{}, Remaining: slices.Clone(batch.Lookups)}
+		space := batchPageSize
+		if !batch.At.IsZero() {
+			space = pastBatchPageSize
+		}
+		for space > 0 && len(result.Remaining) > 0 && ctx.Err() == nil {
+			next := result.Remaining[0]
+			r := api.LookupRequest{In: next.In, Path: next.Path, After: next.After, Trash: next.Trash, Limit: space}
+			if next.EntryOnly {
+				r.Limit = 1
+			}
+			page, err := lookup(r)
+			isMissing := errors.Is(err, drivetree.ErrNotFound)
+			switch {
+			case err == nil:
+				result.Add(&page)
+			case isMissing && attempts > 1: // this node has caught up since the first attempt
+				result.Add(nil)
+			case isMissing || len(result.Results) == 0:
+				return err
+			default:
+				return nil
+			}
+			space -= 1 + len(page.Entries)
+		}
+		return ctx.Err()
+	})
+	return result, err
+}
+
+// A lookupFunc uses only the fields of a request that select the entry and the page.
+type lookupFunc func(api.LookupRequest) (api.Listing, error)
+
+// withLookup calls fn with a function that lists the state that a batch selects. fn may run twice, as in drivetx.View.
+func (f *Folders) withLookup(ctx context.Context, caller authtypes.Caller, batch api.LookupBatch, fn func(lookupFunc) error) error {
+	if batch.Fresh && !f.catchUp(ctx) {
+		return replication.ErrNoQuorum
+	}
+	startsAtRoot := func(l api.Lookup) bool {
+		in := driveview.FolderID(l.In)
+		return in == drivetree.Top || in == driveview.SharedWithMeID
+	}
+	if batch.At.IsZero() && slices.ContainsFunc(batch.Lookups, startsAtRoot) {
+		f.Members.AcceptInvitations(ctx, caller.Account)
+	}
+
+	now := f.Cluster.Now()
+	return drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
+		v := viewOf(tx, caller)
+		if !batch.At.IsZero() {
+			past, err := v.at(tx, batch.At, now)
+			if err != nil {
+				return err
+			}
+			return fn(past.listing)
+		}
+		var m marker // the zero value marks nothing
+		if batch.Outsiders {
+			m = f.newMarker(tx, caller, now)
+		}
+		return fn(func(r api.LookupRequest) (api.Listing, error) { return v.listing(r, m) })
+	})
+}
+
+// listing is a lookupFunc for the present.
+func (v view) listing(r api.LookupRequest, m marker) (api.Listing, error) {
+	result := api.Listing{Entries: []api.DriveEntry{}}
+	entry, err := v.Lookup(driveview.FolderID(r.In), r.Path)
+	if errors.Is(err, drivetree.ErrNotFound) && v.permanentlyDeleted(authz.FileID(r.In)) {
+		return result, api.ErrGone
+	}
+	if err != nil {
+		return result, err
+	}
+
+	if entry.ID == driveview.SharedWithMeID {
+		result.Entry = driveview.APIEntry(entry.Entry)
+		result.Entry.Path = entry.Name
+		err = fillPage(&result, r, v.SharedFiles(r.After), func(e drivetree.Entry) (api.DriveEntry, error) {
+			return v.DescribeSharedFile(e), nil
+		})
+		return result, err
+	}
+
+	entry.Deleted, err = drivetree.DeletedAt(v.Tx, entry.ID) // also set if an ancestor is in the trash
+	if err != nil {
+		return result, err
+	}
+	result.Entry, err = m.marking(v.EntryWithPath)(entry.Entry)
+	if err != nil || !entry.Folder {
+		return result, err
+	}
+
+	drive, folder := entry.ChildLocation()
+	if r.Trash || folder == drivetree.Trash {
+		err = fillPage(&result, r, v.trash(drive, r.After), m.marking(v.EntryWithPath))
+		return result, err
+	}
+	err = v.fillFolderPage(&result, r, entry, v.Children, m.marking(withoutPath))
+	return result, err
+}
+
+// A converter describes an entry for the API.
+type converter func(drivetree.Entry) (api.DriveEntry, error)
+
+func withoutPath(e drivetree.Entry) (api.DriveEntry, error) { return driveview.APIEntry(e), nil }
 
 // permanentlyDeleted distinguishes a file that was deleted from one of the account's drives from one that is merely
 // unknown, for example after a restore.
@@ -123,28 +183,23 @@ func (v view) trash(drive authz.AccountID, after string) iter.Seq2[drivetree.Ent
 func (v view) fillFolderPage(
 	result *api.Listing,
 	r api.LookupRequest,
-	folder authz.FileID,
-	list func(after string) iter.Seq2[drivetree.Entry, error],
+	folder driveview.Entry,
+	list func(folder driveview.Entry, after string) iter.Seq2[drivetree.Entry, error],
+	convert converter,
 ) error {
-	if folder == drivetree.Top && r.After == "" {
-		attachments, err := drivetree.Find(v.Tx, v.Account, drivetree.Attachments)
-		if err != nil {
+	if folder.ID == drivetree.Top && r.After == "" {
+		attachments, findErr := drivetree.Find(v.Tx, v.Account, drivetree.Attachments)
+		entry, err := convert(attachments)
+		if err := cmp.Or(findErr, err); err != nil {
 			return err
 		}
-		result.Entries = append(result.Entries, driveview.APIEntry(attachments))
+		result.Entries = append(result.Entries, entry)
 	}
-	children := list(strings.TrimPrefix(r.After, afterAttachments))
-	withoutPath := func(e drivetree.Entry) (api.DriveEntry, error) { return driveview.APIEntry(e), nil }
-	return fillPage(result, r, children, withoutPath)
+	return fillPage(result, r, list(folder, strings.TrimPrefix(r.After, afterAttachments)), convert)
 }
 
 // fillPage adds up to r.Limit entries to result, and sets the cursor of the next page.
-func fillPage(
-	result *api.Listing,
-	r api.LookupRequest,
-	entries iter.Seq2[drivetree.Entry, error],
-	convert func(drivetree.Entry) (api.DriveEntry, error),
-) error {
+func fillPage(result *api.Listing, r api.LookupRequest, entries iter.Seq2[drivetree.Entry, error], convert converter) error {
 	limit := cmp.Or(r.Limit, defaultPageSize)
 	next := afterAttachments
 	for e, err := range entries {

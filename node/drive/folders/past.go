@@ -2,7 +2,6 @@ package folders
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"iter"
 	"path"
@@ -14,7 +13,6 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
-	"github.com/valise-mail/valise/node/drive/drivetx"
 	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/links"
@@ -213,27 +211,17 @@ func (pv *pastView) entryWithPath(entry driveview.Entry) (api.DriveEntry, error)
 	return result, nil
 }
 
-// lookupPast implements Look for a request with a time.
-func (f *Folders) lookupPast(ctx context.Context, r api.LookupRequest) (result api.Listing, err error) {
-	now := f.Cluster.Now()
-	err = drivetx.View(ctx, f.Cluster, func(tx *replication.Tx) error {
-		result = api.Listing{Entries: []api.DriveEntry{}}
-		pv, err := viewOf(tx, r.By).at(tx, r.At, now)
-		if err != nil {
-			return err
-		}
-		entry, err := pv.lookup(driveview.FolderID(r.In), r.Path)
-		if err != nil {
-			return err
-		}
-
-		result.Entry, err = pv.entryWithPath(entry)
-		if err != nil || !entry.Folder {
-			return err
-		}
-		return pv.fillFolderPage(&result, r, entry.ID, func(after string) iter.Seq2[drivetree.Entry, error] {
-			return pv.list(entry, after)
-		})
-	})
+// listing is a lookupFunc for the past.
+func (pv *pastView) listing(r api.LookupRequest) (api.Listing, error) {
+	result := api.Listing{Entries: []api.DriveEntry{}}
+	entry, err := pv.lookup(driveview.FolderID(r.In), r.Path)
+	if err != nil {
+		return result, err
+	}
+	result.Entry, err = pv.entryWithPath(entry)
+	if err != nil || !entry.Folder {
+		return result, err
+	}
+	err = pv.fillFolderPage(&result, r, entry, pv.list, withoutPath)
 	return result, err
 }

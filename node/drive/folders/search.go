@@ -102,7 +102,7 @@ func (f *Folders) Search(ctx context.Context, r api.SearchRequest) (result api.S
 		return f.searchArchivedMail(q, collector)
 	})
 	if err == nil && r.Outsiders {
-		err = f.markEntries(r.By, nil, result.Entries)
+		err = f.markEntries(r.By, result.Entries)
 	}
 	return result, err
 }

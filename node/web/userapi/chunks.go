@@ -10,6 +10,8 @@ import (
 	"io"
 	"net/http"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/delta"
@@ -30,6 +32,22 @@ func (s *userServer) knownChunks(r *http.Request, c authtypes.Caller, req api.Ch
 		return api.KnownChunks{}, errkind.Invalidf("too many chunk names: got %d, the limit is %d", len(req.Names), api.MaxChunkNames)
 	}
 	return s.Folders.KnownChunks(r.Context(), c, r.PathValue("id"), req)
+}
+
+func (s *userServer) knownChunkBatch(r *http.Request, c authtypes.Caller, req api.ChunkBatch) (api.KnownChunkBatch, error) {
+	if len(req.Files) > api.MaxBatchFiles {
+		return api.KnownChunkBatch{}, errTooManyFiles
+	}
+	result := api.KnownChunkBatch{Files: make([]api.KnownChunks, len(req.Files))}
+	var group errgroup.Group
+	group.SetLimit(batchReaders)
+	for i, file := range req.Files {
+		group.Go(func() error {
+			result.Files[i], _ = s.Folders.KnownChunks(r.Context(), c, file.ID, file.ChunkNames) // the upload reports an error
+			return nil
+		})
+	}
+	return result, group.Wait()
 }
 
 // expandDelta returns the content that a delta describes. The delta can copy only from files that the caller may

@@ -64,6 +64,7 @@ func (s *userServer) links(r *http.Request, c authtypes.Caller) (api.LinksRespon
 		Account: string(c.Account),
 		All:     r.URL.Query().Get("all") != "",
 		Before:  r.URL.Query().Get("before"),
+		To:      r.URL.Query().Get("to"),
 	})
 }
 

@@ -149,7 +149,7 @@ var operations = map[string]operation{
 	},
 	"GET /api/v1/links": {
 		summary:  "Lists the caller's links, newest first.",
-		query:    "all: include expired and revoked links; before: next of the previous page",
+		query:    "all: include expired and revoked links; to: only links with this current or former recipient; before: next of the previous page",
 		response: api.LinksResponse{},
 	},
 	"GET /api/v1/links/{id}": {
@@ -321,6 +321,17 @@ var operations = map[string]operation{
 	"GET /api/v1/uploads/{id}/content": {
 		summary:  "Streams the content of one of the account's running uploads as it arrives, without its last bytes.",
 		response: rawBody("application/octet-stream"),
+	},
+	"POST /api/v1/batch/lookup": {
+		summary:  "Returns many entries or listings, or whole trees. Repeat it with the remaining lookups until there are none.",
+		request:  api.LookupBatch{},
+		response: api.Listings{},
+		status:   []int{http.StatusGone},
+	},
+	"POST /api/v1/batch/chunks": {
+		summary:  "Reports which chunks the drive has, for each of up to 1,000 files.",
+		request:  api.ChunkBatch{},
+		response: api.KnownChunkBatch{},
 	},
 	"POST /api/v1/batch/upload": {
 		summary:  "Stores up to 1,000 files, and returns a result for each. A file is a line of JSON followed by its content.",

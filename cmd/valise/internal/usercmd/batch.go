@@ -144,7 +144,7 @@ valise mv Projects/draft.pdf Projects/final.pdf`,
 			return err
 		}
 		last := c.Flags.NArg() - 1
-		sources, err := client.MatchAll(ctx, c.Flags.Args()[:last])
+		sources, err := client.Match(ctx, c.Flags.Args()[:last]...)
 		if err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ valise rm Projects/draft.pdf 'Projects/*.tmp'`,
 		if err != nil {
 			return err
 		}
-		sources, err := client.MatchAll(ctx, c.Flags.Args())
+		sources, err := client.Match(ctx, c.Flags.Args()...)
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -106,7 +107,7 @@ valise ls --at 7d Projects`,
 				return err
 			}
 		}
-		targets, err := client.MatchAll(ctx, paths)
+		targets, err := client.Match(ctx, paths...)
 		if err != nil {
 			return err
 		}
@@ -114,31 +115,17 @@ valise ls --at 7d Projects`,
 			targets = []api.DriveEntry{{ID: api.DriveTop, Folder: true}}
 		}
 
-		// With -r, subfolders are appended to targets as they are found.
-		listing := []api.DriveEntry{}
-		for i := 0; i < len(targets); i++ {
-			e := targets[i]
-			if !e.Folder {
-				listing = append(listing, e)
-				continue
-			}
-			for child, err := range client.List(ctx, e.ID) {
-				if err != nil {
-					return err
-				}
-				child.Path = path.Join(e.Path, child.Name)
-				listing = append(listing, child)
-				if child.Folder && c.opt.recursive {
-					targets = append(targets, child)
-				}
-			}
+		listing, err := listEntries(ctx, client, targets, c.opt.recursive)
+		if err != nil {
+			return err
 		}
-
 		if c.JSON {
 			return c.PrintJSON(listing)
 		}
+		isFolder := func(e api.DriveEntry) bool { return e.Folder }
+		showsPaths := len(targets) > 1 || c.opt.recursive && slices.ContainsFunc(listing, isFolder)
 		c.printEntries(listing, func(e api.DriveEntry) string {
-			if len(targets) > 1 {
+			if showsPaths {
 				return e.Path
 			}
 			return e.Name
@@ -148,6 +135,42 @@ valise ls --at 7d Projects`,
 		}
 		return nil
 	},
+}
+
+// listEntries returns the files among targets and the contents of the folders, and then those of any subfolders.
+func listEntries(ctx context.Context, client *driveapi.Client, targets []api.DriveEntry, recursive bool) ([]api.DriveEntry, error) {
+	var lookups []api.Lookup
+	for _, e := range targets {
+		if e.Folder {
+			lookups = append(lookups, api.Lookup{In: e.ID, Recursive: recursive})
+		}
+	}
+	children := map[string][]api.DriveEntry{}
+	for folder, err := range client.ListAll(ctx, lookups...) {
+		if err != nil {
+			return nil, err
+		}
+		if len(children) == 0 { // the root of a restricted token has the ID of its folder
+			children[lookups[0].In] = folder.Entries
+		}
+		children[folder.Entry.ID] = folder.Entries
+	}
+
+	listing := []api.DriveEntry{}
+	for i := 0; i < len(targets); i++ {
+		e := targets[i]
+		if !e.Folder {
+			listing = append(listing, e)
+		}
+		for _, child := range children[e.ID] {
+			child.Path = path.Join(e.Path, child.Name)
+			listing = append(listing, child)
+			if child.Folder && recursive {
+				targets = append(targets, child)
+			}
+		}
+	}
+	return listing, nil
 }
 
 // mentionSharedFiles points to "Shared with me". It is not listed, because scripts expect only entries that they can change.

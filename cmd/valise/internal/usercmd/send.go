@@ -135,19 +135,10 @@ func (c *call) mailboxPassword(ctx context.Context, client *driveapi.Client, fro
 // filesToSend returns the IDs of the files named on the command line. It uploads local files first. names has
 // the names of those that were stored under another one.
 func (c *call) filesToSend(ctx context.Context, client *driveapi.Client) (ids []string, names map[string]string, err error) {
-	var localPaths []string
+	var drivePaths, localPaths []string
 	for _, arg := range c.Flags.Args() {
 		if strings.HasPrefix(arg, driveapi.PathPrefix) {
-			found, err := client.Match(ctx, arg)
-			if err != nil {
-				return nil, nil, err
-			}
-			for _, e := range found {
-				ids = append(ids, e.ID)
-				if e.Folder {
-					c.warn(c.sideEffects(ctx, client, api.AccessAction{ID: e.ID, Link: true}))
-				}
-			}
+			drivePaths = append(drivePaths, arg)
 			continue
 		}
 
@@ -162,6 +153,17 @@ func (c *call) filesToSend(ctx context.Context, client *driveapi.Client) (ids []
 			}
 		}
 		localPaths = append(localPaths, arg)
+	}
+
+	found, err := client.Match(ctx, drivePaths...)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range found {
+		ids = append(ids, e.ID)
+		if e.Folder {
+			c.warn(c.sideEffects(ctx, client, api.AccessAction{ID: e.ID, Link: true}))
+		}
 	}
 	if len(localPaths) == 0 {
 		return ids, nil, nil

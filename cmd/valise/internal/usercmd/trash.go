@@ -18,20 +18,19 @@ func listTrash(ctx context.Context, client *driveapi.Client) ([]api.DriveEntry, 
 	if err != nil {
 		return nil, err
 	}
-	trash, folders := []api.DriveEntry{}, []string{api.DriveTop}
+	lookups := []api.Lookup{{In: api.DriveTop, Trash: true}}
 	for _, f := range shared.Folders {
 		if f.Path != "" { // an empty path means that the login is confined to this folder, so DriveTop covers it
-			folders = append(folders, f.ID)
+			lookups = append(lookups, api.Lookup{In: f.ID, Trash: true})
 		}
 	}
 
-	for _, folder := range folders {
-		for e, err := range client.Trash(ctx, folder) {
-			if err != nil {
-				return nil, err
-			}
-			trash = append(trash, e)
+	trash := []api.DriveEntry{}
+	for listing, err := range client.ListAll(ctx, lookups...) {
+		if err != nil {
+			return nil, err
 		}
+		trash = append(trash, listing.Entries...)
 	}
 	slices.SortStableFunc(trash, func(a, b api.DriveEntry) int { return b.Deleted.Compare(*a.Deleted) })
 	return trash, nil
