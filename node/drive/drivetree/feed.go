@@ -145,13 +145,15 @@ func Changes(
 // LatestChanges yields the retained changes of a drive after a position, newest first. index is the last log entry that tx
 // includes.
 func LatestChanges(tx authz.Reader, drive authz.AccountID, since Position, index uint64) iter.Seq2[Change, error] {
-	const window = 64 // log entries; scans only go forwards
+	const minWindow, maxWindow = 64, 1024 // log entries; scans only go forwards
 	prefix := drivePrefix(changeKeys, drive)
 	keyAfter := func(p Position) []byte { return slices.Concat(prefix, p[:], []byte{0}) }
 	return func(yield func(Change, error) bool) {
-		for high := LastChange(tx, drive, index); high > 0; high = LastChange(tx, drive, high-min(high, window)) {
+		window := uint64(minWindow)
+		for high := LastChange(tx, drive, index); high > 0; {
+			low := high - min(high, window)
 			var changes []Change
-			for k, data := range tx.Scan(keyAfter(PositionAfter(high-min(high, window))), keyAfter(PositionAfter(high))) {
+			for k, data := range tx.Scan(keyAfter(PositionAfter(low)), keyAfter(PositionAfter(high))) {
 				var rec record
 				if err := replication.Unmarshal(data, &rec); err != nil {
 					yield(Change{}, fmt.Errorf("change %x: %w", k, err))
@@ -163,6 +165,11 @@ func LatestChanges(tx authz.Reader, drive authz.AccountID, since Position, index
 				if bytes.Compare(c.Position[:], since[:]) <= 0 || !yield(c, nil) {
 					return
 				}
+			}
+			high = LastChange(tx, drive, low)
+			window = min(2*window, maxWindow) // each costs a binary search
+			if len(changes) > minWindow {
+				window = minWindow
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package folders
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -14,11 +15,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-const (
-	maxFolderEvents = 100
-	// maxEventScan limits how many of a drive's latest changes are searched for those of one folder.
-	maxEventScan = 20_000
-)
+const maxFolderEvents = 100
 
 // FolderActivity lists the latest changes in a folder and its subfolders, newest first. It leaves out the shared folders
 // inside a private one, and the changes from before the caller became a member.
@@ -33,7 +30,7 @@ func (f *Folders) FolderActivity(ctx context.Context, caller authtypes.Caller, i
 		inside := subtree{view: v, feeds: v.feedsOf(folder.Resource()), known: map[authz.FileID]bool{folder.Resource().ID: true, "": false}}
 		var events []feedEvent
 		for _, feed := range inside.feeds {
-			events, err = inside.addEvents(tx, events, feed)
+			events, err = inside.addEvents(ctx, tx, events, feed)
 			if err != nil {
 				return err
 			}
@@ -71,25 +68,27 @@ type subtree struct {
 }
 
 // addEvents merges the changes in a drive's feed into events, and returns the newest maxFolderEvents.
-func (s subtree) addEvents(tx *replication.Tx, events []feedEvent, drive authz.AccountID) ([]feedEvent, error) {
+func (s subtree) addEvents(ctx context.Context, tx *replication.Tx, events []feedEvent, drive authz.AccountID) ([]feedEvent, error) {
 	since := drivetree.JoinPosition(tx, drive, s.Account)
 	if len(events) == maxFolderEvents && events[maxFolderEvents-1].position.Index() > since.Index() {
 		since = events[maxFolderEvents-1].position
 	}
-	scanned, added := 0, 0
+	added := 0
 	for c, err := range drivetree.LatestChanges(tx, drive, since, tx.Index()) {
-		if err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
 		}
-		scanned++
-		if scanned > maxEventScan || added == maxFolderEvents {
-			break
-		}
 		event, ok := s.eventOf(c)
+		if !ok || c.OnlyAccess {
+			continue
+		}
 		isClosed := drivetree.LimitOf(s.Tx, s.Account, c.Resource()).Right == driveview.NoRight
-		if ok && !c.OnlyAccess && !isClosed && !s.IsOutOfReach(c.Resource().ID) {
+		if !isClosed && !s.IsOutOfReach(c.Resource().ID) {
 			events = append(events, feedEvent{event, c.Position})
 			added++
+		}
+		if added == maxFolderEvents {
+			break
 		}
 	}
 	slices.SortFunc(events, func(a, b feedEvent) int { return bytes.Compare(b.position[:], a.position[:]) })

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"testing"
@@ -89,4 +90,21 @@ func TestActivityIsVisibleOnlyWithAccessToTheFile(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+func TestActivityOfAFolderOutlastsChangesElsewhere(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	quiet := ann.Apply(api.DriveStep{Make: "Quiet"}).ID
+	ann.Save(quiet, "plan.txt", "plan")
+	busy := ann.Apply(api.DriveStep{Make: "Busy"}).ID
+	var renames []api.DriveStep
+	for i := range api.MaxSteps {
+		renames = append(renames, api.DriveStep{Move: busy, Name: fmt.Sprint(i)})
+	}
+	for range 41 {
+		must.Value[api.BatchResult](t)(ann.Node.Folders.Arrange(t.Context(), ann.Caller(), renames))
+	}
+	activity := must.Value[api.FolderEvents](t)(ann.Node.Folders.FolderActivity(t.Context(), ann.Caller(), quiet))
+	nodetest.WantEqual(t, "events", len(activity.Events), 1)
 }
