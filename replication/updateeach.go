@@ -69,8 +69,12 @@ func causedByOperation(err error) bool {
 	return false
 }
 
-// HasCapacity reports whether at least half of each limit of an Update is left.
+// HasCapacity reports whether at least half of each limit of an Update is left. A dry run is limited only by its memory.
 func (tx *Tx) HasCapacity() bool {
+	if tx.dryRun {
+		const dryRunBytes = 32 << 20
+		return tx.err == nil && tx.size < dryRunBytes
+	}
 	return tx.err == nil && tx.size < eachBytes && tx.scanned < eachScanned
 }
 

@@ -267,3 +267,13 @@ func TestPreviewListsTheLinksThatOutlastAnExclusion(t *testing.T) {
 		nodetest.WantEqual(t, "the links that outlast the "+name, strings.Join(senders, " "), test.want)
 	}
 }
+
+func TestPreviewChecksAllFilesOfAFolderThatMovesToAnotherDrive(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	folder := ann.Apply(api.DriveStep{Make: "Scans"}).ID
+	addCopies(ann, folder, 800)
+	move := api.DriveStep{Move: folder, In: ann.NewSharedFolder("Team").ID}
+	change := must.Value[api.AccessChange](t)(ann.Client.PreviewAccess(t.Context(), api.AccessAction{Steps: []api.DriveStep{move}}))
+	nodetest.WantEqual(t, "incomplete", change.Incomplete, false)
+}
