@@ -49,7 +49,7 @@ func (s *Service) Start(ctx context.Context) error {
 type Request struct {
 	Words    string
 	Filter   drivetree.Query // its Words are ignored
-	Person   string          // a correspondent of one of the messages, or the Author
+	Person   string          // a correspondent of one of the messages, or the author
 	Unread   bool            // only the documents that Coverage counts
 	Limit    int
 	Contents bool            // the caller may read files
@@ -63,8 +63,8 @@ type Space struct {
 	Singles []drivetree.Entry // outside those drives
 	// Includes reports whether the caller may see a folder's children. It is nil if there is no restriction.
 	Includes func(drive authz.AccountID, folder authz.FileID) bool
-	// Author returns the folded name and address of the user who saved a file's newest version, or "".
-	Author func(authz.FileID) string
+	// IsAuthor reports whether the user who saved a file's newest version matches Request.Person, which is passed to it.
+	IsAuthor func(authz.FileID, textmatch.Query) bool
 	// Open returns an entry, or drivetree.ErrNotFound if the caller cannot see it.
 	Open func(authz.FileID) (drivetree.Entry, api.DriveEntry, error)
 }

@@ -32,6 +32,12 @@ func ShowsDirectory(tx authz.Reader) bool {
 	return err == nil && !policy.HideDirectory
 }
 
+// The results of DisplayName for an ID without an address.
+const (
+	OperatorName   = "an operator"
+	FormerUserName = "a former user"
+)
+
 // DisplayName returns the name that users see for an account. If its address was reassigned, the name is marked, to
 // distinguish it from the account that has the address now.
 func DisplayName(tx authz.Reader, id authz.AccountID) string {
@@ -40,9 +46,9 @@ func DisplayName(tx authz.Reader, id authz.AccountID) string {
 	}
 	// a version restored from a backup has its folder as its author
 	if _, err := drivetree.LoadShared(tx, id); err == nil {
-		return "an operator"
+		return OperatorName
 	}
-	return "a former user"
+	return FormerUserName
 }
 
 // AccountAt returns the account that owns an address, or "" if there is none.

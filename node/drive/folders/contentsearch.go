@@ -28,7 +28,7 @@ func (f *Folders) searchContent(ctx context.Context, r api.SearchRequest, q driv
 			v := viewOf(tx, r.By)
 			drives, singles, err := v.searchSpace(r, f.Cluster.Now())
 			space := v.spaceOf(drives, singles)
-			space.Author = v.authorFinder(mayRead)
+			space.IsAuthor = v.authorMatcher(mayRead)
 			return space, err
 		},
 	})
@@ -62,20 +62,40 @@ func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) searc
 	return space
 }
 
-// authorFinder returns search.Space.Author. It reveals no more than a file's list of versions, and so needs the same right.
-func (v view) authorFinder(mayRead bool) func(authz.FileID) string {
-	names := map[authz.AccountID]string{}
-	return func(id authz.FileID) string {
-		file, newest, err := filerecords.Newest(v.Tx, id)
-		if err != nil || !mayRead {
-			return ""
+// authorMatcher returns search.Space.IsAuthor. It reveals no more than a file's list of versions, and so needs the same right.
+func (v view) authorMatcher(mayRead bool) func(authz.FileID, textmatch.Query) bool {
+	const manyFiles = 1000
+	matches := map[authz.AccountID]bool{}
+	isPossible, files := mayRead, 0
+	return func(id authz.FileID, person textmatch.Query) bool {
+		if files++; files == manyFiles { // most people in a search are correspondents, who have no account
+			isPossible = isPossible && v.mayBeUser(person)
 		}
+		if !isPossible {
+			return false
+		}
+		file, newest, err := filerecords.NewestIncludingTrash(v.Tx, id)
 		author := cmp.Or(newest.By, file.Account)
-		if _, isKnown := names[author]; !isKnown {
-			names[author] = textmatch.FoldAll(driveview.NameAndAddress(v.Tx, author))
+		if _, isKnown := matches[author]; !isKnown {
+			matches[author] = v.isNamed(author, person)
 		}
-		return names[author]
+		return err == nil && matches[author]
 	}
+}
+
+func (v view) isNamed(id authz.AccountID, person textmatch.Query) bool {
+	return person.MatchesFolded(textmatch.FoldAll(driveview.NameAndAddress(v.Tx, id)))
+}
+
+// mayBeUser reports whether any author can match. It assumes so if there are too many accounts to check quickly.
+func (v view) mayBeUser(person textmatch.Query) bool {
+	remaining := 5000
+	for account, err := range authz.Accounts(v.Tx) {
+		if remaining--; err != nil || remaining == 0 || v.isNamed(account.ID, person) {
+			return true
+		}
+	}
+	return person.MatchesFolded(driveview.OperatorName) || person.MatchesFolded(driveview.FormerUserName)
 }
 
 func (v view) openFound(id authz.FileID) (drivetree.Entry, api.DriveEntry, error) {

@@ -322,3 +322,16 @@ func TestOnlyTextReachesANodeWithoutAReplica(t *testing.T) {
 	wantFound(t, ann.On(paris).Client, "budget "+file.Name, file.Name)
 	nodetest.WantEqual(t, "bytes in the read cache", paris.Blobs.ReadCache.Files.Size(), 0)
 }
+
+func TestSearchFindsAnAuthorAmongManyFiles(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	team := ann.NewSharedFolder("Team", bob.Address, "write").ID
+	addCopies(ann, api.DriveTop, 1100) // her own drive is searched first
+	bob.Save(team, "plan", "plan")
+	for person, want := range map[string]int{"bob": 1, "customer": 0} {
+		found := must.Value[api.SearchResult](t)(ann.Client.Search(t.Context(), api.SearchRequest{Content: true, Person: person}))
+		nodetest.WantEqual(t, person, len(found.Entries), want)
+	}
+}
