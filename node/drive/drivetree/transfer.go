@@ -135,7 +135,8 @@ func (t Transfer) check(tx authz.Reader, e Entry) error {
 		}
 	}
 	for _, r := range runningTransfers(tx) {
-		if slices.Contains(foldersAround(tx, r.Top), t.Top) || slices.Contains(inner, r.From) {
+		isInside := r.Top == t.Top || e.Folder && slices.Contains(foldersAround(tx, r.Top), t.Top)
+		if isInside || slices.Contains(inner, r.From) {
 			return ErrHandover
 		}
 	}
