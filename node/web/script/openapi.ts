@@ -289,6 +289,11 @@ export type Chunk = {
   size: number
 }
 
+/** A ChunkBatch asks for the known chunks of many files at once. */
+export type ChunkBatch = {
+  files: FileChunkNames[]
+}
+
 /** ChunkKeys are the keys with which a client splits files into chunks and computes the chunks' names for one drive. See package node/storage/blockstore. */
 export type ChunkKeys = {
   /** key that determines the chunk boundaries */
@@ -546,6 +551,14 @@ export type Favourites = {
   entries: DriveEntry[]
 }
 
+/** FileChunkNames is one file of a ChunkBatch. */
+export type FileChunkNames = {
+  /** of the file to replace, or of the folder for a new one */
+  id: string
+  /** 16 bytes each */
+  names: string[]
+}
+
 /** A FileLock says who has locked a file. The file is then read-only for everyone else. */
 export type FileLock = {
   /** the user's address; absent if the file is not locked */
@@ -710,6 +723,12 @@ export type KnownChunk = {
   name: string
   offset: number
   version: number
+}
+
+/** KnownChunkBatch has one result for each file of a ChunkBatch, in the same order. */
+export type KnownChunkBatch = {
+  /** empty if a request for that file alone would fail */
+  files: KnownChunks[]
 }
 
 /** KnownChunks lists the chunks that the drive already has, and that need not be uploaded. */
@@ -964,6 +983,14 @@ export type LinksAnswer = {
   unheard?: string[]
 }
 
+/** Listings answers the first lookups of a LookupBatch, or all of them. */
+export type Listings = {
+  /** the lookups for the next request; the first continues the last listing if that has Next */
+  remaining?: Lookup[]
+  /** in the order of the lookups, followed by those of subfolders */
+  results: LookupResult[]
+}
+
 /** LockChanges is the part of the change feed that concerns locks. */
 export type LockChanges = {
   /** the present state of each file whose lock may have changed */
@@ -985,6 +1012,39 @@ export type Looked = {
   entry: DriveEntry
   /** cursor for the next page, if any */
   next?: string
+}
+
+/** A Lookup selects one listing of a LookupBatch. Its fields correspond to the parameters of a single listing. */
+export type Lookup = {
+  /** Next of the previous page */
+  after?: string
+  /** omit the children of a folder */
+  entry_only?: boolean
+  /** id of a folder or file; absent: the root folder */
+  in?: string
+  /** relative to In */
+  path?: string
+  /** also list each subfolder, after its parent */
+  recursive?: boolean
+  /** list the trash of the folder's drive instead of the folder */
+  trash?: boolean
+}
+
+/** A LookupBatch requests many listings at once. */
+export type LookupBatch = {
+  /** list the state at this time */
+  at?: string
+  /** fail unless the result includes every committed change */
+  fresh?: boolean
+  lookups: Lookup[]
+  /** set DriveEntry.Outsiders, unless At is set */
+  outsiders?: boolean
+}
+
+/** A LookupResult is one page of a listing. */
+export type LookupResult = {
+  /** absent if the entry does not exist */
+  listing?: Looked
 }
 
 /** LostSending is a message, or a share without one, whose links were lost in a restore or a rollback. */
