@@ -179,7 +179,7 @@ func (c *Client) compareBatch(ctx context.Context, batch []*smallTransfer) error
 	}
 	var result api.KnownChunkBatch
 	err := c.Call(ctx, Request{Method: http.MethodPost, Path: "batch/chunks"}, query, &result)
-	if isUnknownRoute(err) { // the other kinds of batch may work
+	if Status(err) == http.StatusNotFound { // release 0.5.0 has only the other kinds of batch
 		return nil
 	}
 	if err != nil || len(result.Files) != len(batch) {

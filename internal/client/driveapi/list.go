@@ -53,7 +53,7 @@ func (c *Copier) ListAll(ctx context.Context, lookups ...api.Lookup) iter.Seq2[a
 type lister struct {
 	*Client
 	retry     func(op func() error) error
-	noBatches bool // the server runs the previous release, or a proxy blocks them
+	noBatches bool // one has failed although its first lookup works, as with a server of the previous release
 }
 
 func (l *lister) all(ctx context.Context, lookups []api.Lookup) iter.Seq2[api.Listing, error] {
@@ -96,13 +96,13 @@ func (l *lister) all(ctx context.Context, lookups []api.Lookup) iter.Seq2[api.Li
 // remaining lookups.
 func (l *lister) next(ctx context.Context, queue []api.Lookup) (result api.Listings, err error) {
 	first := queue[0]
-	if n := l.batchSize(queue); n > 1 || n == 1 && (first.Recursive || first.After != "") {
+	n := l.batchSize(queue)
+	triesBatch := n > 1 || n == 1 && (first.Recursive || first.After != "")
+	if triesBatch {
 		batch := api.LookupBatch{Lookups: queue[:n], At: l.At.Truncate(time.Second), Fresh: l.Fresh, Outsiders: l.Outsiders}
-		err := l.Call(ctx, Request{Method: http.MethodPost, Path: "batch/lookup"}, batch, &result)
-		l.noBatches = isUnknownRoute(err)
-		if !l.noBatches {
+		if l.Call(ctx, Request{Method: http.MethodPost, Path: "batch/lookup"}, batch, &result) == nil {
 			result.Remaining = append(result.Remaining, queue[n:]...)
-			return result, err
+			return result, nil
 		}
 	}
 
@@ -115,6 +115,7 @@ func (l *lister) next(ctx context.Context, queue []api.Lookup) (result api.Listi
 	}
 	page, err := l.lookup(ctx, first.In, q)
 	if err == nil {
+		l.noBatches = l.noBatches || triesBatch
 		result = api.Listings{Remaining: queue}
 		result.Add(&page)
 	}
@@ -132,11 +133,6 @@ func (l *lister) batchSize(queue []api.Lookup) int {
 		}
 	}
 	return len(queue)
-}
-
-// isUnknownRoute reports whether err may mean that the server or a proxy does not accept this kind of request.
-func isUnknownRoute(err error) bool {
-	return Status(err) == http.StatusNotFound || Status(err) == http.StatusMethodNotAllowed || IsBlocked(err)
 }
 
 // statAll returns the entry of each lookup. A missing one has no ID.

@@ -252,6 +252,9 @@ func TestCopyUsesBatchesAndSurvivesTheirFailure(t *testing.T) {
 func interceptBatches(proxy *faultproxy.Proxy, fault func(passFunc) (*http.Response, error)) *atomic.Int32 {
 	batches := new(atomic.Int32)
 	proxy.Intercept(func(r *http.Request, pass passFunc) (*http.Response, error) {
+		if strings.HasSuffix(r.URL.Path, "/batch/lookup") {
+			return fault(pass)
+		}
 		if strings.Contains(r.URL.Path, "/batch/") && r.Body != nil {
 			body, _ := io.ReadAll(r.Body)
 			r.Body = io.NopCloser(bytes.NewReader(body))
