@@ -53,7 +53,7 @@ func (c *Copier) ListAll(ctx context.Context, lookups ...api.Lookup) iter.Seq2[a
 type lister struct {
 	*Client
 	retry     func(op func() error) error
-	noBatches bool // one has failed although its first lookup works, as with a server of the previous release
+	noBatches bool // one has failed, but not because of its first lookup, as with a server of the previous release
 }
 
 func (l *lister) all(ctx context.Context, lookups []api.Lookup) iter.Seq2[api.Listing, error] {
@@ -114,8 +114,10 @@ func (l *lister) next(ctx context.Context, queue []api.Lookup) (result api.Listi
 		q.Set("limit", "1")
 	}
 	page, err := l.lookup(ctx, first.In, q)
+	if triesBatch && (err == nil || Status(err) == http.StatusNotFound) {
+		l.noBatches = true
+	}
 	if err == nil {
-		l.noBatches = l.noBatches || triesBatch
 		result = api.Listings{Remaining: queue}
 		result.Add(&page)
 	}
