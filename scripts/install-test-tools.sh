@@ -38,6 +38,8 @@ need slapd slapd
 need oathtool oathtool
 need ldap-utils ldapadd
 need "samba samba-ad-provision samba-dsdb-modules samba-vfs-modules winbind" samba
+need "c-icap libc-icap-mod-virus-scan libc-icap-mod-contentfiltering" c-icap
+need clamav-daemon clamd
 need acl setfacl
 need curl curl
 need wget wget
@@ -93,7 +95,7 @@ install() (
 	apt-get update -q
 	apt-get install -y -q --no-install-recommends "$@" fonts-wqy-microhei # for screenshots of East Asian pages
 	case "$*" in *ejabberd*) systemctl disable ejabberd.service epmd.service epmd.socket || true ;; esac
-	for server in prometheus haproxy caddy slapd; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
+	for server in prometheus haproxy caddy slapd c-icap; do case "$*" in *$server*) systemctl disable $server.service || true ;; esac; done
 	case "$*" in *samba*) systemctl disable smbd.service nmbd.service samba-ad-dc.service winbind.service || true ;; esac
 	case "$*" in *nginx*) systemctl disable nginx.service || true ;; esac
 )

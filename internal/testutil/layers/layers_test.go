@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"internal/i18n"},
 	{"internal/types", "internal/netio", "internal/testutil"},
 	{"internal/testutil/s3test", "internal/testutil/daemon", "node/api"},
-	{"internal/testutil/imaptest", "internal/testutil/rspamdtest", "node/directory/accountcsv"},
+	{"internal/testutil/icaptest", "internal/testutil/imaptest", "internal/testutil/rspamdtest", "node/directory/accountcsv"},
 	{"dht", "replication", "node/storage/blockstore", "mailgw", "internal/client", "thunderbird"},
 	{"replication/replicas"},
 	{"internal/ledger/records", "internal/ledger/ledgertest"},
