@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/netio/smtpclient"
+	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/mailgw/message"
 )
@@ -46,6 +47,8 @@ type Config struct {
 	Outbox Outbox
 	// Fallback, if not nil, lets a message be sent unchanged when its attachments cannot be stored.
 	Fallback Fallback
+	// DLP is optional, and checks the files that stay attached to mail for outsiders.
+	DLP mailhooks.DLP
 	// LinkEach gives every recipient separate links, if the Outbox can queue mail for the sender.
 	LinkEach bool
 	// Originals stores a record from which a rewritten message can be restored.
@@ -93,7 +96,7 @@ type Config struct {
 	Limits   Limits
 	Timeouts Timeouts
 
-	scanner *scanner // nil if the Publisher has none
+	scanSlots scanSlots
 }
 
 // Limits bounds the resources that clients can use. Zero values select the defaults.

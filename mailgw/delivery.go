@@ -50,6 +50,7 @@ type delivery struct {
 	unopenable      bool                     // the recipients could not open links, so the files stay attached
 	fallback        fallbackState
 	scanned         []int             // the parts that scanAttached has passed, by message.Attachment.Index
+	checked         []int             // the same for checkAttached
 	scanOnly        mailreport.Reason // if set, why the message is only scanned, and not changed
 
 	policy       Policy            // with the sender's rules; set by chooseMode

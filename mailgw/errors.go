@@ -297,6 +297,12 @@ var errorReplies = []errorReply{
 		text:     "too many messages are being received, please try again later",
 	},
 	{
+		err:      errkind.ErrNotChecked,
+		code:     451,
+		enhanced: smtp.EnhancedCode{4, 7, 0},
+		text:     "attachments cannot be checked for data loss prevention at the moment, please try again later",
+	},
+	{
 		err:      errkind.ErrNotScanned,
 		code:     451,
 		enhanced: smtp.EnhancedCode{4, 7, 0},

@@ -38,7 +38,7 @@ func New(c Config) (*Gateway, error) {
 		return nil, err
 	}
 	c = c.withDefaults()
-	c.scanner = newScanner(c.Publisher)
+	c.scanSlots = make(scanSlots, maxScans)
 	return &Gateway{
 		cfg:           c,
 		log:           c.Logger,

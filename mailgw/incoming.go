@@ -72,7 +72,7 @@ func (t *transaction) prepareDryRun() {
 			continue
 		}
 		t.setOwner(owner)
-		if t.cfg.scanner != nil && !t.observesMailTo(owner.Mailbox) {
+		if t.cfg.Publisher.Scans() && !t.observesMailTo(owner.Mailbox) {
 			return // an observed recipient must not prevent the scan for this one
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 
@@ -23,25 +22,14 @@ import (
 // maxScans limits concurrent scans. clamd has ten threads by default, and also scans the stored files.
 const maxScans = 4
 
-// A scanner is the Publisher's virus scanner, shared by all sessions.
-type scanner struct {
-	mailhooks.Scanner
-	slots chan struct{}
-}
+// scanSlots limits the scans of all sessions.
+type scanSlots chan struct{}
 
-// newScanner returns nil if p does not scan.
-func newScanner(p Publisher) *scanner {
-	if !p.Scans() {
-		return nil
-	}
-	return &scanner{Scanner: p, slots: make(chan struct{}, maxScans)}
-}
-
-func (s *scanner) scanInTurn(ctx context.Context, f mailhooks.AttachedFile, content io.Reader) error {
+func (s scanSlots) run(ctx context.Context, scan func() error) error {
 	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-		return s.Scan(ctx, f, content)
+	case s <- struct{}{}:
+		defer func() { <-s }()
+		return scan()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -49,7 +37,7 @@ func (s *scanner) scanInTurn(ctx context.Context, f mailhooks.AttachedFile, cont
 
 // mustScan reports whether the rule applies to the message. The sender and the mode must be known.
 func (d *delivery) mustScan() bool {
-	return d.cfg.scanner != nil && !d.forecasting() && (!d.unowned() || d.isOutgoing())
+	return d.cfg.Publisher.Scans() && !d.forecasting() && (!d.unowned() || d.isOutgoing())
 }
 
 // waitsForScanner is false for the mail that only a rejection stops.
@@ -58,10 +46,10 @@ func (d *delivery) waitsForScanner() bool { return !d.sentMessage.Incoming && !d
 // scanAttached returns an error if the files that stay in m must not be sent. It must be called again after parts are
 // put back, and then scans only those.
 func (d *delivery) scanAttached(ctx context.Context, m *message.Message) error {
-	if !d.mustScan() {
-		return nil
+	if err := d.checkAttached(ctx, m); err != nil || !d.mustScan() {
+		return err
 	}
-	ctx, stop := d.scanContext(ctx)
+	ctx, stop := d.scanContext(ctx, errkind.ErrNotScanned)
 	defer stop()
 
 	numbers := attachmentNumbers(m)
@@ -70,7 +58,8 @@ func (d *delivery) scanAttached(ctx context.Context, m *message.Message) error {
 		if slices.Contains(scannedBefore, a.Index) {
 			continue
 		}
-		err := d.cfg.scanner.scanInTurn(ctx, d.attachedFile(numbers[a.Index], a.Name), content)
+		f := d.attachedFile(numbers[a.Index], a.Name)
+		err := d.cfg.scanSlots.run(ctx, func() error { return d.cfg.Publisher.Scan(ctx, f, content) })
 		if isRejectedFile(err) || err != nil && d.waitsForScanner() {
 			return fmt.Errorf("scan attachment: %w", err)
 		}
@@ -84,12 +73,12 @@ func (d *delivery) scanAttached(ctx context.Context, m *message.Message) error {
 
 // scanContext replaces the storeDeadline with a limit for scanning. clamd works silently for up to two minutes, and
 // these verdicts are not cached, so a message that gave up earlier would fail at every retry.
-func (d *delivery) scanContext(ctx context.Context) (_ context.Context, stop func()) {
+func (d *delivery) scanContext(ctx context.Context, timeoutErr error) (_ context.Context, stop func()) {
 	limit := d.cfg.Timeouts.Answer / 3
 	if !d.waitsForScanner() { // it is delivered anyway, and occupies a slot of the messageLimit
 		limit = d.cfg.Timeouts.Copies
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errkind.ErrNotScanned)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, timeoutErr)
 	transfer.Progress(ctx)
 	var heartbeat sync.WaitGroup
 	heartbeat.Go(func() {
@@ -117,6 +106,7 @@ func attachmentNumbers(m *message.Message) map[int]int {
 func (d *delivery) attachedFile(number int, name string) mailhooks.AttachedFile {
 	return mailhooks.AttachedFile{
 		Account:     d.sentMessage.Sender.Account,
+		Sender:      d.senderAddress(),
 		SentMessage: string(d.sentMessage.ID),
 		MessageID:   d.sentMessage.MessageID,
 		Number:      number,
@@ -138,11 +128,16 @@ func (d *delivery) checkUnread(ctx context.Context, cause error) error {
 			return err
 		}
 	}
+	if d.mustCheck() {
+		if err := d.cfg.DLP.CheckAttached(ctx, d.attachedFile(0, ""), 0, nil); err != nil {
+			return err
+		}
+	}
 	switch {
 	case !d.mustScan(), d.unowned():
 		return nil
 	case errors.Is(cause, errTooLarge):
-		return d.cfg.scanner.SkipTooLarge(d.attachedFile(0, ""))
+		return d.cfg.Publisher.SkipTooLarge(d.attachedFile(0, ""))
 	}
 	return &errkind.FileError{Why: "cannot be scanned for viruses: " + cause.Error()}
 }

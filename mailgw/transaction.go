@@ -155,7 +155,7 @@ func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.R
 	releaseSlot()
 	defer t.undoIfUnsent()
 	defer func() { t.settleArchiveCopy(t.maybeSent) }()
-	if hasExtractedFiles || t.mustScan() {
+	if hasExtractedFiles || t.mustScan() || t.mustCheck() {
 		t.clientGaveUp = body.cc.watchForDisconnect(started.Add(t.cfg.Timeouts.Copies))
 		defer t.clientGaveUp()
 	}

@@ -28,5 +28,5 @@ func (d *delivery) isExternal(address string) bool {
 
 // isExamined reports whether there is a reason to read a message that cannot be changed, which a milter could skip.
 func (d *delivery) isExamined() bool {
-	return d.cfg.scanner != nil || d.policyProtects(d.sentMessage.Sender)
+	return d.cfg.Publisher.Scans() || d.cfg.DLP != nil && d.cfg.DLP.NeedsDLP("", nil) || d.policyProtects(d.sentMessage.Sender)
 }

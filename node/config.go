@@ -26,6 +26,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/textinput"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/cluster"
 )
@@ -56,7 +57,7 @@ type Config struct {
 	Public Public       `toml:"public" comment:"The two public URLs of the cluster. Links contain them, and requests for other host names are rejected, except for former public host names."`
 	TLS    TLS          `toml:"tls" comment:"The certificate for SMTP and the web servers."`
 	Mail   Mail         `toml:"mail" comment:"How the mail gateway handles messages and their attachments."`
-	Scan   ScanConfig   `toml:"scan" comment:"Virus scanning with ClamAV."`
+	Scan   ScanConfig   `toml:"scan" comment:"Virus scanning, with ClamAV's clamd or an ICAP service."`
 	Store  StoreConfig  `toml:"store" comment:"How this node uses its disk and memory."`
 	Search SearchConfig `toml:"search" comment:"Searching inside documents."`
 	Ledger LedgerConfig `toml:"ledger" comment:"This node's copy of the ledger, the metadata database that all full nodes share."`
@@ -175,11 +176,23 @@ type Filter struct {
 	PasswordFile   string   `toml:"password-file,omitempty" comment:"The file with that user's password. It is read when the node starts."`
 }
 
-// ScanConfig configures the virus scanner. Each node can use its own clamd.
+// ScanConfig configures the virus scanner. Each node can use its own.
 type ScanConfig struct {
-	Clamd      string `toml:"clamd" comment:"The address of ClamAV's clamd: host:port, or unix:PATH. Uploads are sent to it unencrypted. If empty, nothing is scanned."`
-	Away       string `toml:"away" comment:"What happens while clamd is unreachable: \"fail-closed\" rejects all attachments and files, and \"fail-open\" accepts them unscanned."`
-	Unfinished string `toml:"unfinished" comment:"What happens to a file that clamd cannot scan completely, because it exceeds StreamMaxLength or another limit: \"fail-open\" accepts it, and \"fail-closed\" rejects it."`
+	Clamd       string `toml:"clamd" comment:"The address of ClamAV's clamd: host:port, or unix:PATH. Uploads are sent to it unencrypted. If this and icap are empty, nothing is scanned."`
+	ICAP        string `toml:"icap" comment:"The URL of an ICAP service to use instead of clamd: icap://HOST[:PORT]/SERVICE, or icaps:// for TLS. Test it with \"valise scan test\"."`
+	ICAPMethod  string `toml:"icap-method" comment:"How files are submitted to that service: \"RESPMOD\" or \"REQMOD\"."`
+	ICAPMaxSize Size   `toml:"icap-max-size" comment:"The size up to which that service scans a file. It is required, because services silently pass larger files."`
+	Away        string `toml:"away" comment:"What happens while the scanner is unreachable: \"fail-closed\" rejects all attachments and files, and \"fail-open\" accepts them unscanned."`
+	Unfinished  string `toml:"unfinished" comment:"What happens to a file that cannot be scanned completely, because it exceeds icap-max-size, clamd's StreamMaxLength or another limit: \"fail-open\" accepts it, and \"fail-closed\" rejects it."`
+}
+
+func (c *ScanConfig) isOn() bool { return c.Clamd != "" || c.ICAP != "" }
+
+func (c *ScanConfig) icapClient() icap.Client {
+	if c.ICAP == "" {
+		return icap.Client{}
+	}
+	return icap.Client{URL: c.ICAP, Method: c.ICAPMethod, MaxSize: int64(c.ICAPMaxSize)}
 }
 
 const (
@@ -315,7 +328,7 @@ func DefaultConfig(base int) Config {
 		},
 		Backup: BackupConfig{Every: Duration(24 * time.Hour)},
 		// Away is the policy for an unreachable scanner, and Unfinished for a scan that could not be completed.
-		Scan:        ScanConfig{Away: failClosed, Unfinished: failOpen},
+		Scan:        ScanConfig{ICAPMethod: icap.RespMod, Away: failClosed, Unfinished: failOpen},
 		Replication: defaultReplication(),
 		Store: StoreConfig{
 			Reserve:          1 << 30,

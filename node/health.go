@@ -98,7 +98,7 @@ func (n *Node) addConfigState(state *checks.State) error {
 	if n.servers.files != "" {
 		state.Previews = new(checks.Previews(preview.ConvertersOf(n.servers.previews.Load())))
 	}
-	if config.Scan.Clamd != "" {
+	if config.Scan.isOn() {
 		state.ScannerProblem = new(n.Blobs.Scanner.Warning())
 	}
 

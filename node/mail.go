@@ -78,6 +78,7 @@ func (n *Node) openMail() error {
 		Filing:   n.Mailboxes.Filing,  // for saving a copy in the sender's Sent folder
 		Unfiled:  n.Mailboxes.Unfiled, // called if that copy could not be saved
 		Fallback: n.Fallback,
+		DLP:      n.Publisher,
 		Outbox:   n.servers.composer.Archiver,
 		LinkEach: n.cfg.Mail.Links == linksEach,
 	})
@@ -103,7 +104,7 @@ func (n *Node) internalDomains() []string {
 func (n *Node) localMailRules() mailrules.Local {
 	c, _ := n.settings.get()
 	rules := c.Mail.rules()
-	local := mailrules.Local{Rules: rules.Rules, Defaults: rules.Defaults, Gateway: n.servers.mail.Gateway, Scans: c.Scan.Clamd != ""}
+	local := mailrules.Local{Rules: rules.Rules, Defaults: rules.Defaults, Gateway: n.servers.mail.Gateway, Scans: c.Scan.isOn()}
 	for _, f := range n.cfg.filters() { // they change only with a restart
 		if f.IsConnector() {
 			port, _ := n.filterPort(f) // only the credentials can fail, and an explanation needs none

@@ -103,6 +103,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		{"start moving pack files", n.startPackMover},
 		{"open the audit log", n.AuditLog.Open},
 		{"open the virus scanner", n.Blobs.OpenScanner},
+		{"start data loss prevention", n.startDLP},
 		{"open the drives", n.Folders.Open},
 		{"start indexing", n.Folders.Searcher.Start},
 		{"open the mail statistics", n.MailStats.Open},
@@ -124,6 +125,11 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.Cluster.Log.InfoContext(ctx, "node is up", "site", n.Cluster.Site(), "smtp", n.servers.smtp, "files", n.servers.files)
 	return n, nil
+}
+
+func (n *Node) startDLP(context.Context) error {
+	n.Links.DLP.Start(n.Cluster.Ledger)
+	return nil
 }
 
 // BlocksOnly reports whether c.Dir belongs to a blocks-only node, which must be started with OpenBlocksOnly instead of

@@ -30,7 +30,7 @@ var outsideRestoreModel = map[string]string{
 		admin.Chats admin.Check admin.MailProblems admin.Domains admin.DriveFiles admin.Export admin.Files admin.Groups
 		admin.Holds admin.Links admin.LostFiles admin.Mailboxes admin.Original admin.Outbox
 		admin.Partners admin.Providers admin.Receipt admin.Settings admin.Status admin.TestMailbox
-		admin.TestDomain admin.SystemSender
+		admin.TestDomain admin.SystemSender admin.TestScanners
 		user.AccessBeyond user.ActivityOf user.Archive user.Changes user.Chats user.ChunkKeys user.ChunksOf user.LinkWarnings
 		user.Files user.FolderMembers user.Groups user.KnownChunks user.Links user.LinksTo user.Lookup user.LookupBatch
 		user.DescribeLinks user.SentMessages
@@ -76,6 +76,8 @@ var outsideRestoreModel = map[string]string{
 		admin.CreateGroup admin.RenameGroup admin.DeleteGroup`,
 	"writes the same record as user.EditLink": `
 		admin.UnlockLink`,
+	"needs a scanner, so TestRestoreServesNothingUnchecked restores it": `
+		admin.DLP`,
 	"TestRestoreKeepsTheSystemSender restores it": `
 		admin.SetSystemSender`,
 	"TestRestoreKeepsTheArchiveAddressAndItsCopies restores it": `

@@ -24,7 +24,7 @@ import (
 var sharedKeys = []string{
 	"mail.threshold", "mail.never", "mail.always", "mail.internal", "mail.rule", "mail.intro", "mail.links", "mail.restore",
 	"mail.max-message", "mail.daily-messages", "mail.daily-recipients", "scan.clamd", "scan.away", "scan.unfinished",
-	"mail.attach-tags", "mail.link-tags",
+	"mail.attach-tags", "mail.link-tags", "scan.icap", "scan.icap-method", "scan.icap-max-size",
 }
 
 // sharedSettings returns c's shared settings as TOML, or "" if all have their defaults.
@@ -100,6 +100,10 @@ func (c Config) SetupNotes() (notes []string) {
 		notes = append(notes, fmt.Sprintf(
 			"this node inherited the virus scanner settings. Run clamd at %s, or change [scan] in %s.", c.Scan.Clamd, file))
 	}
+	if c.Scan.ICAP != "" {
+		notes = append(notes, fmt.Sprintf(
+			"this node inherited the virus scanner settings. Let it reach %s, or change [scan] in %s.", c.Scan.ICAP, file))
+	}
 	for _, kind := range c.ClusterConnectors {
 		notes = append(notes, fmt.Sprintf("this node did not inherit the cluster's %s connector. If it should receive that mail, "+
 			"copy the secret file from another node, and add mail.hostname and [[mail.filter]] to %s.", kind, file))
@@ -156,8 +160,10 @@ func (c *Config) sharedDifferences(settings string) ([]string, error) {
 	if err := other.inherit(settings); err != nil {
 		return nil, err
 	}
-	if c.Scan.Clamd != "" && other.Scan.Clamd != "" { // each node may have its own clamd
-		other.Scan.Clamd = c.Scan.Clamd
+	if c.Scan.isOn() && other.Scan.isOn() { // each node may have its own scanner
+		own := c.Scan
+		own.Away, own.Unfinished = other.Scan.Away, other.Scan.Unfinished
+		other.Scan = own
 	}
 	keys, err := c.Differences(other)
 	return slices.DeleteFunc(keys, func(key string) bool { return !slices.Contains(sharedKeys, key) }), err

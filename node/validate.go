@@ -233,6 +233,14 @@ func (c *ScanConfig) check() error {
 		}
 	}
 
+	if c.Clamd != "" && c.ICAP != "" {
+		return errhint.Add(errors.New("scan.clamd and scan.icap are both set"), "remove one of them")
+	}
+	if client := c.icapClient(); c.ICAP != "" {
+		if err := client.Validate(); err != nil {
+			return errhint.Add(fmt.Errorf("scan.icap: %w", err), "check icap, icap-method and icap-max-size under [scan]")
+		}
+	}
 	if c.Clamd == "" {
 		return nil
 	}

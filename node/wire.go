@@ -29,6 +29,7 @@ import (
 	"github.com/valise-mail/valise/node/federation/trust"
 	"github.com/valise-mail/valise/node/health/status"
 	"github.com/valise-mail/valise/node/links"
+	"github.com/valise-mail/valise/node/links/dlp"
 	"github.com/valise-mail/valise/node/links/linkaccess"
 	"github.com/valise-mail/valise/node/links/linknotices"
 	"github.com/valise-mail/valise/node/links/publisher"
@@ -131,6 +132,7 @@ func (n *Node) wireStorage(c Config) {
 			CacheSize:    int64(c.Store.CacheSize),
 			Scan: blobs.ScanPolicy{
 				Clamd:              c.Scan.Clamd,
+				ICAP:               c.Scan.icapClient(),
 				AllowIfUnavailable: c.Scan.Away == failOpen,
 				AllowIfIncomplete:  c.Scan.Unfinished == failOpen,
 			},
@@ -199,6 +201,10 @@ func (n *Node) wireUserServices(c Config) {
 		Mailboxes: n.Mailboxes,
 		Lifecycle: n.lifecycle,
 		Origin:    n.filesOrigin,
+		DLP: &dlp.Checker{
+			Blobs: n.Blobs, AuditLog: n.AuditLog, Mailboxes: n.Mailboxes, Lifecycle: n.lifecycle,
+			Language: c.pageLanguage(), App: n.appOrigin, Now: n.Cluster.Now, Log: n.Cluster.Log,
+		},
 
 		InternalDomains: n.internalDomains,
 

@@ -81,7 +81,7 @@ var groups = []cli.Group{
 		Name: "content", Title: "Manage the files and links of any account", Operator: true,
 		Commands: []string{
 			"files", "put", "import", "share", "links", "revoke", "delete", "receipt", "cluster folders", "cluster access",
-			"account access", "account undelete", "sharing policy", "branding",
+			"account access", "account undelete", "sharing policy", "dlp", "scan test", "branding",
 		},
 	},
 	{

@@ -184,6 +184,10 @@ type Admin struct {
 	ChangeOutbox func(context.Context, OutboxChange) (OutboxChanged, error) `route:"POST /v1/outbox" console:"change"`
 	// MailArchive shows or changes the archive address.
 	MailArchive func(context.Context, MailArchiveRequest) (MailArchive, error) `route:"POST /v1/mail/archive"`
+	// DLP shows or changes the settings for data loss prevention. A change first tests the scanner.
+	DLP func(context.Context, DLPRequest, func(ScannerTest) error) (DLP, error) `route:"POST /v1/dlp"`
+	// TestScanners sends test files to the virus and DLP scanners.
+	TestScanners func(context.Context, ScannerTestRequest, func(ScannerTest) error) (ScannersTested, error) `route:"POST /v1/scanners/test"`
 	// Original returns the original of a rewritten message.
 	Original func(context.Context, io.Reader) (io.ReadCloser, error) `route:"POST /v1/originals"`
 	// Chats lists chats.

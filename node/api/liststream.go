@@ -16,8 +16,10 @@ import (
 type (
 	listFunc[Request, Item, Summary any] = func(context.Context, Request, func(Item) error) (Summary, error)
 
-	eventListFunc  = listFunc[AuditRequest, AuditEvent, AuditListed]
-	accessListFunc = listFunc[AccessQuery, AccessRow, AccessAnswer]
+	eventListFunc   = listFunc[AuditRequest, AuditEvent, AuditListed]
+	accessListFunc  = listFunc[AccessQuery, AccessRow, AccessAnswer]
+	dlpListFunc     = listFunc[DLPRequest, ScannerTest, DLP]
+	scannerListFunc = listFunc[ScannerTestRequest, ScannerTest, ScannersTested]
 )
 
 // A listLine is one line of a list. The last line has Done or Problem instead of Item.

@@ -99,6 +99,10 @@ func (op operation) connect(c *client) {
 		*fn = remoteList[AuditRequest, AuditEvent, AuditListed](e)
 	case *accessListFunc:
 		*fn = remoteList[AccessQuery, AccessRow, AccessAnswer](e)
+	case *dlpListFunc:
+		*fn = remoteList[DLPRequest, ScannerTest, DLP](e)
+	case *scannerListFunc:
+		*fn = remoteList[ScannerTestRequest, ScannerTest, ScannersTested](e)
 	default:
 		op.implement(func(ctx context.Context, args []reflect.Value, response any) error {
 			switch len(args) {
@@ -129,6 +133,10 @@ func (op operation) serve(s server, w http.ResponseWriter, r *http.Request) {
 	case messageFunc:
 		s.exchangeMessage(w, r, fn)
 	case eventListFunc:
+		serveList(s, w, r, fn)
+	case dlpListFunc:
+		serveList(s, w, r, fn)
+	case scannerListFunc:
 		serveList(s, w, r, fn)
 	case accessListFunc:
 		serveList(s, w, r, fn)

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/audit/auditlog"
 	"github.com/valise-mail/valise/node/cluster"
 	"github.com/valise-mail/valise/node/cluster/operator"
+	"github.com/valise-mail/valise/node/links/dlp"
 	"github.com/valise-mail/valise/node/links/linkindex"
 	"github.com/valise-mail/valise/node/mailbox"
 	"github.com/valise-mail/valise/node/storage/blobs"
@@ -28,6 +29,7 @@ type Links struct {
 	AuditLog  *auditlog.Log
 	Mailboxes *mailbox.Mailboxes
 	Lifecycle *lifecycle.Group
+	DLP       *dlp.Checker
 
 	// Origin returns the base URL of links.
 	Origin func() *url.URL

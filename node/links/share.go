@@ -107,7 +107,7 @@ func (l *Links) shareEach(ctx context.Context, sharings []Sharing) []error {
 var errNeedsOneFolder = errhint.Add(errkind.Invalidf("recipients can add files only through a link to one folder"),
 	"let them reply with files instead")
 
-// prepareSharing completes the terms and recipients of s, and waits for the virus scans.
+// prepareSharing completes the terms and recipients of s, and waits for the scanners.
 func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
 	if s.Terms.uploadsToFolder && len(s.Files) != 1 {
 		return errNeedsOneFolder
@@ -139,7 +139,7 @@ func (l *Links) prepareSharing(ctx context.Context, s *Sharing) (err error) {
 			return err
 		}
 	}
-	return nil
+	return l.checkNewLink(ctx, s)
 }
 
 // commitSharing retries if, before the commit, the keys are rotated or a node may have dropped its replica of an upload.

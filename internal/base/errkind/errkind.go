@@ -14,6 +14,8 @@ type FileError struct {
 	Number int    // position among the extracted attachments, starting at 1
 	File   string // file name
 	Why    string // the reason, worded to follow the name: "has a virus: Eicar"
+
+	DLPReason string // the scanner's words, if data loss prevention has blocked the file
 }
 
 // Error implements error.
@@ -27,6 +29,8 @@ var (
 	ErrQuota = Errorf(Full, "the account's quota is used up")
 	// ErrNotScanned means that a virus scan is required but could not be completed.
 	ErrNotScanned = Errorf(Unavailable, "not scanned for viruses")
+	// ErrNotChecked means that the scanner for data loss prevention must pass a file, but has given no verdict.
+	ErrNotChecked = Errorf(Unavailable, "not checked for data loss prevention")
 	// ErrTryLater means that authentication, or the lookup of the outgoing mail server, is temporarily unavailable.
 	ErrTryLater = Errorf(Unavailable, "try again later")
 	// ErrDenied means that the account may not send mail, because it is disabled or a policy forbids it.

@@ -138,6 +138,10 @@ var table = map[string][]Kind{
 		{"dm", Dropped, Ignored, "link that moved to another file"},
 		{"nif", Dropped, Ignored, "link that followed a moved file"},
 	},
+	"node/links/dlp": {
+		{"nBn", Dropped, Ignored, "pending notice about a blocked file"},
+		{"nBv", Dropped, Ignored, "DLP verdict"},
+	},
 	"node/links/linknotices": {
 		{"nj", Dropped, Ignored, "pending link notification"},
 	},
@@ -224,6 +228,7 @@ var table = map[string][]Kind{
 	"node/cluster/orgsettings": {
 		{"nia", Restored, SharingPolicy, "archive address"},
 		{"nib", Restored, Ignored, "branding"},
+		{"nic", Restored, SharingPolicy, "DLP scanner"},
 		{"nie", Restored, SharingPolicy, "system sender"},
 		{"nil", Restored, Ignored, "logo"},
 		{"nim", Restored, SharingPolicy, "mail rules"},

@@ -40,6 +40,7 @@ TemporaryDirectory %[1]s
 LocalSocket %[1]s/clamd.ctl
 TCPAddr %[2]s
 TCPSocket %[3]s
+DisableCache yes
 MaxFileSize 2000M
 MaxScanSize 2000M
 `, dir, host, port), 0o644))

@@ -31,6 +31,8 @@ var (
 	// ErrRestoring means that the cluster was restored from a backup. It serves no links until it knows which ones were
 	// revoked after the backup.
 	ErrRestoring = errkind.Errorf(errkind.Unavailable, "the link is closed after a restore")
+	// ErrBeingChecked means that the scanner for data loss prevention has not finished with the file.
+	ErrBeingChecked = errkind.Errorf(errkind.Unavailable, "the file is being checked")
 	// ErrNoMail means that verification codes cannot be sent at the moment.
 	ErrNoMail = errkind.Errorf(errkind.Unavailable, "no mail can be sent now")
 )
@@ -51,6 +53,8 @@ var (
 	ErrWithdrawn = errkind.Errorf(errkind.Forbidden, "the file was withdrawn")
 	// ErrInTrash accompanies ErrWithdrawn if the visitor owns the link, and can find the file in the trash.
 	ErrInTrash = errkind.Errorf(errkind.Forbidden, "the file is in the trash")
+	// ErrBlocked means that data loss prevention keeps the file from outsiders.
+	ErrBlocked = errkind.Errorf(errkind.Forbidden, "the file is blocked by data loss prevention")
 	// ErrWrongCode means that the verification code is incorrect, or that there were too many attempts.
 	ErrWrongCode = errors.New("incorrect verification code")
 
@@ -108,6 +112,8 @@ type Request struct {
 	ForDownload bool
 	// Resumes indicates a range from the middle that does not name its version. It asks for Opened.Changed.
 	Resumes bool
+	// CanWait indicates a client that cannot be shown a page while a file is being checked.
+	CanWait bool
 	// Through is set if a partner organisation has forwarded the request.
 	Through *Through
 }

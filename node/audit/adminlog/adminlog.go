@@ -39,6 +39,7 @@ const (
 	PolicyChanged       = "policy.changed" // the sharing policy
 	MailRulesChanged    = "mail.rules_changed"
 	SystemSenderChanged = "mail.sender_changed"
+	DLPChanged          = "dlp.changed"
 	ArchiveChanged      = "mail.archive_changed"
 	ArchiveCopyDropped  = "mail.archive_dropped"
 	LoginPolicyChanged  = "login.policy_changed"

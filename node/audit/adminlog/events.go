@@ -20,6 +20,8 @@ const (
 	FileRecovered      = "file.recovered"  // permanently deleted content was restored from a backup
 	FileInfected       = "file.infected"   // an upload was rejected because it contains a virus
 	FileUnscanned      = "file.unscanned"  // an upload was not fully scanned, and was rejected or let through
+	FileBlocked        = "file.blocked"    // data loss prevention kept a file from outsiders
+	FileUnchecked      = "file.unchecked"  // it let a file through that its scanner could not scan
 	FileDownloaded     = "file.downloaded" // all or part of a file was downloaded
 	MailDownloaded     = "mail.downloaded" // an original message was downloaded with its attachments
 	MailSent           = "mail.sent"       // the next hop accepted the message

@@ -478,7 +478,7 @@ func (s *sharingModel) download() {
 
 func (s *sharingModel) uploadAsVisitor() {
 	f := s.pickLink(func(f *linkedEntry) bool { return s.acceptsUploads(f.link) })
-	l, name, text := f.link, s.newName("bid")+".txt", fmt.Sprintf("%-*s", uploadSize, s.newText())
+	l, name, text := f.link, s.newName("bid")+".txt", fmt.Sprintf("%-*s", uploadSize, strings.TrimSuffix(s.newText(), s.mark))
 	l.uploaded += uploadSize
 	if status := s.postFile(l, l.intendedVisitor(), name, text); status != http.StatusOK {
 		s.T.Fatalf("the upload got status %d", status)

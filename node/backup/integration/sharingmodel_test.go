@@ -91,6 +91,10 @@ type sharingModel struct {
 	kept      keptByVisitors
 	reads     map[string]bool // since the last restore, as checkReadsAreAudited words them
 
+	mark      string // is added to every other content
+	contents  int    // the number of contents so far
+	afterStep func() // an optional further check
+
 	hasClosures bool      // a restore has closed links
 	backup      *snapshot // nil unless a backup awaits its restore
 }
@@ -174,6 +178,9 @@ func (s *sharingModel) step(name string, run func(*sharingModel)) {
 	s.checkRealAccess()
 	s.checkDisplay()
 	s.checkReports()
+	if s.afterStep != nil {
+		s.afterStep()
+	}
 	if s.T.Failed() {
 		s.T.Fatalf("failed at step %d", line+1)
 	}
@@ -268,6 +275,10 @@ func (s *sharingModel) pickActor(needed permission, e *worldEntry) *worldUser {
 
 func (s *sharingModel) newText() string {
 	text := s.newName("content-")
+	s.contents++
+	if s.contents%2 == 0 {
+		text += s.mark
+	}
 	s.note(text)
 	return text
 }

@@ -35,6 +35,7 @@ var settingTypes = map[string]reflect.Type{
 	"azi":       reflect.TypeFor[authz.LoginPolicy](),
 	"nh":        reflect.TypeFor[retention.Record](),
 	"nia":       reflect.TypeFor[orgsettings.MailArchive](),
+	"nic":       reflect.TypeFor[orgsettings.DLP](),
 	"nie":       reflect.TypeFor[orgsettings.SystemSender](),
 	"nim":       reflect.TypeFor[orgsettings.MailRules](),
 	"nip":       reflect.TypeFor[orgsettings.Policy](),

@@ -157,7 +157,7 @@ func (r *report) addLink(target drivetree.Entry, g *authz.Grant, forbiddableBy a
 		}
 		row.To, err = r.admittedHolders(g)
 		if err == nil && forbiddableBy != "" && drivetree.RightOf(r.tx, g.Account, forbiddableBy) < drivetree.Manage {
-			row.Forbiddable, err = linkstate.IsForbiddable(r.tx, g)
+			row.Forbiddable, err = linkstate.AdmitsOutsiders(r.tx, g)
 		}
 		return err
 	})

@@ -91,6 +91,11 @@ func NewContent(k Keys, s blockstore.SealedContent, mediaType string) (Content, 
 // check that this epoch is current.
 func (c Content) Epoch() uint32 { return c.keyEpoch }
 
+// RootKey unwraps the key that opens the content's manifest.
+func (c Content) RootKey(k Keys) ([32]byte, error) {
+	return Version{Root: c.Root, keyEpoch: c.keyEpoch, wrappedKey: c.wrappedKey}.RootKey(k)
+}
+
 // Rewrap wraps the root key under the newest content key. The blocks need not change: a root key is derived from the
 // manifest's plaintext, so an older content key alone cannot decrypt the manifest.
 func (c Content) Rewrap(k Keys) (Content, error) {

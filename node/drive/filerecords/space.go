@@ -51,6 +51,12 @@ func Stores(tx authz.Reader, account authz.AccountID, root cid.Cid) bool {
 	return ok
 }
 
+// IsReferenced reports whether a version of any file has this root.
+func IsReferenced(tx authz.Reader, root cid.Cid) bool {
+	referenced, _ := findRefs(tx, "", root, 0)
+	return referenced
+}
+
 func chargedKey(account authz.AccountID, root cid.Cid) []byte {
 	k := append(slices.Clone(chargedKeys), account...)
 	return append(append(k, 0), root.Bytes()...)

@@ -95,8 +95,13 @@ var errorCodes = []errorCode{
 
 // CodeOf returns the code and the HTTP status for err. The code is empty if err is nil.
 func CodeOf(err error) (code string, status int) {
-	if err == nil {
+	switch {
+	case err == nil:
 		return "", http.StatusOK
+	case errors.Is(err, linktypes.ErrBlocked): // see problem.Blocked
+		err = authz.ErrAccessDenied
+	case errors.Is(err, linktypes.ErrBeingChecked), errors.Is(err, errkind.ErrNotChecked):
+		err = errkind.ErrUnavailable
 	}
 	for _, c := range errorCodes {
 		if errors.Is(err, c.err) {
@@ -134,6 +139,9 @@ type problem struct {
 	Lost bool `json:"lost,omitempty"`
 	// Withdrawn refines a denial in the same way; see linktypes.ErrWithdrawn.
 	Withdrawn bool `json:"withdrawn,omitempty"`
+	// Blocked and Checking refine access_denied and unavailable, for data loss prevention.
+	Blocked  bool `json:"blocked,omitempty"`
+	Checking bool `json:"checking,omitempty"`
 	// Forward refines verification_required and Withdrawn; see linktypes.Restriction.
 	Forward string `json:"forward,omitempty"`
 }
@@ -152,6 +160,7 @@ func WriteError(w http.ResponseWriter, err error) {
 		Title: ErrorOf(code).Error(), Status: status, Code: code,
 		Lost: errors.Is(err, linktypes.ErrLinkLost), Forward: linktypes.RestrictionOf(err).Forward,
 		Withdrawn: errors.Is(err, linktypes.ErrWithdrawn),
+		Blocked:   errors.Is(err, linktypes.ErrBlocked), Checking: errors.Is(err, linktypes.ErrBeingChecked),
 	})
 }
 
@@ -167,6 +176,12 @@ func readError(resp *http.Response) (answered bool, err error) {
 		err := ErrorOf(p.Code)
 		if p.Withdrawn {
 			err = fmt.Errorf("%w: %w", err, linktypes.ErrWithdrawn)
+		}
+		if p.Blocked {
+			err = fmt.Errorf("%w: %w", err, linktypes.ErrBlocked)
+		}
+		if p.Checking {
+			err = fmt.Errorf("%w: %w", err, linktypes.ErrBeingChecked)
 		}
 		if p.Forward != "" {
 			err = linktypes.Restriction{Err: err, Forward: p.Forward}

@@ -256,7 +256,7 @@ func virusScanner(problem string) api.Finding {
 		return subj.good("the virus scanner is reachable")
 	}
 	return subj.finding(api.Failure, problem, "files are rejected, or accepted unscanned",
-		"start clamd, and check clamd under [scan]")
+		"start the scanner, and check its address under [scan]")
 }
 
 func (s State) ready() api.Finding {

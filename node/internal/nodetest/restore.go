@@ -27,6 +27,7 @@ import (
 // A RestoreFixture is a cluster with a backup and a journal file, from which tests restore.
 type RestoreFixture struct {
 	DirectoryAddr string // an LDAP server that the nodes may reach
+	ScannerAddr   string // the same for an ICAP server
 
 	T           *testing.T
 	Node        *Node
@@ -60,7 +61,7 @@ func (f *RestoreFixture) Config() node.Config {
 	c.TestHooks.Clock = func() time.Time { return f.baseClock().Add(time.Duration(f.clockOffset.Load())) }
 	c.TestHooks.ClockError = func() time.Duration { return time.Duration(f.clockError.Load()) }
 	c.TestHooks.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-		if server := f.mailServer.Load(); (server == nil || server.Addr != address) && address != f.DirectoryAddr {
+		if server := f.mailServer.Load(); (server == nil || server.Addr != address) && address != f.DirectoryAddr && address != f.ScannerAddr {
 			return nil, errors.New("no mail server")
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)

@@ -163,9 +163,12 @@ func (l *Library) Take(ctx context.Context, r linktypes.Request) (string, error)
 		if err == nil {
 			content, err = requestedContent(tx, r, &decision)
 		}
+		if err == nil {
+			err = l.requireClaimable(tx, r, &decision)
+		}
 		return err
 	}
-	if err := l.viewFresh(ctx, decide); err != nil {
+	if err := l.viewChecked(ctx, r, decide); err != nil {
 		return "", l.explainDenial(r, l.withReplacement(r, err))
 	}
 

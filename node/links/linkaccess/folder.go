@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/links"
+	"github.com/valise-mail/valise/node/links/dlp"
 	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
@@ -126,6 +127,9 @@ func (l *Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *auth
 		if err != nil {
 			return nil, err
 		}
+		if err := l.requirePassed(tx, r, &d.Grant, l.toCheck(&d.Grant, e.ID, e.Name, v)); err != nil {
+			return nil, err
+		}
 		opened.File, opened.Version = e.ID, v.Number
 		opened.MediaType = v.MediaType
 		opened.Root = v.Root.String()
@@ -135,7 +139,7 @@ func (l *Library) resolveFolder(tx *replication.Tx, r linktypes.Request, d *auth
 	}
 
 	opened.Root = links.FolderRoot(d.File.File).String()
-	opened.Folder = &linktypes.Folder{All: func() ([]linktypes.ArchiveFile, error) { return l.archive(r) }}
+	opened.Folder = &linktypes.Folder{} // Open sets All
 	for child, err := range children(tx, e.Entry, r) {
 		if err == nil {
 			child, err = e.access.VisibleEntry(tx, child)
@@ -212,7 +216,7 @@ func (l *Library) contentOf(v filerecords.Version) func(context.Context) (io.Rea
 }
 
 // archive lists a linked folder recursively. Each file is audited when its content or its key is requested.
-func (l *Library) archive(r linktypes.Request) (files []linktypes.ArchiveFile, err error) {
+func (l *Library) archive(ctx context.Context, r linktypes.Request) (files []linktypes.ArchiveFile, err error) {
 	event := auditchain.Event{Via: string(authtypes.ViaLink)}
 	l.describeLink(&event, r)
 	record := func(action string, read auditlog.Read) {
@@ -220,8 +224,9 @@ func (l *Library) archive(r linktypes.Request) (files []linktypes.ArchiveFile, e
 		e.Action = action
 		l.Core.AuditLog.RecordRead(e, read)
 	}
-	err = l.Core.Cluster.Ledger.View(func(tx *replication.Tx) error {
+	err = l.viewChecked(ctx, r, func(tx *replication.Tx) error {
 		files = nil
+		var versions []dlp.Version
 		d, err := l.decide(tx, r)
 		if err != nil {
 			return err
@@ -247,6 +252,7 @@ func (l *Library) archive(r linktypes.Request) (files []linktypes.ArchiveFile, e
 				if err != nil {
 					return err
 				}
+				versions = append(versions, l.toCheck(&d.Grant, e.ID, e.Name, v))
 				read := auditlog.Read{File: e.ID, Version: v.Number}
 				f.Root = v.Root.String()
 				f.Content = func(ctx context.Context) (io.ReadSeekCloser, error) {
@@ -260,9 +266,12 @@ func (l *Library) archive(r linktypes.Request) (files []linktypes.ArchiveFile, e
 			}
 			files = append(files, f)
 		}
-		return nil
+		return l.requirePassed(tx, r, &d.Grant, versions...)
 	})
-	return files, err
+	if err != nil {
+		return nil, err
+	}
+	return files, nil
 }
 
 // recheckFolder checks during a download that the entry is still in the linked folder.

@@ -73,10 +73,13 @@ func (l *Library) Open(ctx context.Context, r linktypes.Request) (*linktypes.Ope
 	if r.Version == linktypes.Message {
 		resolve = l.resolveMessage
 	}
-	err := l.viewFresh(ctx, func(tx *replication.Tx) (err error) {
+	err := l.viewChecked(ctx, r, func(tx *replication.Tx) (err error) {
 		o, err = resolve(tx, r)
 		return err
 	})
+	if err == nil && o.Folder != nil {
+		o.Folder.All = func() ([]linktypes.ArchiveFile, error) { return l.archive(ctx, r) }
+	}
 	err = l.withReplacement(r, err)
 	if linktypes.RestrictionOf(err).Forward != "" {
 		return nil, err
@@ -401,6 +404,9 @@ func (l *Library) resolve(tx *replication.Tx, r linktypes.Request) (_ *linktypes
 		return nil, err
 	}
 	version := choice.version
+	if err := l.requirePassed(tx, r, &decision.Grant, l.toCheck(&decision.Grant, decision.File.File, decision.File.Name, version)); err != nil {
+		return nil, err
+	}
 
 	key, err := version.RootKey(l.Core.Cluster.Keys)
 	if errors.Is(err, keyring.ErrNoKey) {

@@ -154,6 +154,9 @@ func (l *Library) resolveMessage(tx *replication.Tx, r linktypes.Request) (*link
 	if err != nil {
 		return nil, err
 	}
+	if err := l.requireSentPassed(tx, r, &d.Grant); err != nil {
+		return nil, err
+	}
 	m, err := l.Core.Original(tx, d.Grant.Account, d.Grant.SentMessage)
 	if errors.Is(err, keyring.ErrNoKey) {
 		return nil, fmt.Errorf("%w: %w", errkind.ErrUnavailable, err)

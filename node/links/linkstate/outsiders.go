@@ -10,7 +10,8 @@ import (
 	"github.com/valise-mail/valise/node/drive/drivetree"
 )
 
-// This file tells links for colleagues from those for outsiders, which a shared folder can forbid.
+// This file tells links for colleagues from those for outsiders, which a shared folder can forbid, and which are
+// subject to data loss prevention.
 
 const forbiddenByFolder = "its folder allows only managers to create links for outsiders"
 
@@ -19,19 +20,22 @@ func IsForbidden(tx authz.Reader, g *authz.Grant, drive authz.AccountID) (bool, 
 	if drivetree.MayLinkOutsiders(tx, g.Account, drive) {
 		return false, nil
 	}
-	return IsForbiddable(tx, g)
+	return AdmitsOutsiders(tx, g)
 }
 
-// IsForbiddable reports whether a link lets anyone read who is neither a user nor, for a link for all colleagues, one of those.
-func IsForbiddable(tx authz.Reader, g *authz.Grant) (bool, error) {
+// AdmitsOutsiders reports whether a link lets anyone read who is neither a user nor, for a link for all colleagues, one of those.
+func AdmitsOutsiders(tx authz.Reader, g *authz.Grant) (bool, error) {
 	onlyUsers, err := AdmitsOnlyColleagues(g, func() ([]authz.Address, error) {
 		to, err := Addressees(tx, g.SentMessage)
-		return slices.DeleteFunc(to, func(a authz.Address) bool {
-			_, err := authz.FindMailbox(tx, a)
-			return err != nil && a != g.Sender
-		}), err
+		return append(slices.DeleteFunc(to, func(a authz.Address) bool { return !IsInsider(tx, g.Sender, a) }), g.Sender), err
 	})
 	return !onlyUsers && !g.UploadOnly, err
+}
+
+// IsInsider reports whether a recipient is the sender or another user.
+func IsInsider(tx authz.Reader, sender, recipient authz.Address) bool {
+	_, err := authz.FindMailbox(tx, recipient)
+	return err == nil || recipient == sender
 }
 
 // AdmitsOnlyColleagues reports whether a link requires verification, and accepts no outsider's address. If necessary, it asks for the

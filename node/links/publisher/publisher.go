@@ -237,12 +237,13 @@ func (p *Publisher) sentAs(s mailgw.SentMessage) authz.Address {
 }
 
 // GrantError is like mailbox.MailError, for errors of Grant. It adds mailgw.ErrNotGranted if the grant was certainly
-// not committed: the virus scanner or the quota rejected it, or there was no quorum to propose it to. The gateway then
+// not committed: a scanner or the quota rejected it, or there was no quorum to propose it to. The gateway then
 // skips Undo, which would make the sender wait for a quorum again.
 func GrantError(err error) error {
-	_, infected := errors.AsType[*errkind.FileError](err)
+	_, isRejected := errors.AsType[*errkind.FileError](err)
 	notProposed := errors.Is(err, replication.ErrNoQuorum) && !errors.Is(err, replication.ErrUnknown)
-	if infected || errors.Is(err, errkind.ErrNotScanned) || errors.Is(err, errkind.ErrQuota) || notProposed {
+	isUnscanned := errors.Is(err, errkind.ErrNotScanned) || errors.Is(err, errkind.ErrNotChecked)
+	if isRejected || isUnscanned || errors.Is(err, errkind.ErrQuota) || notProposed {
 		err = fmt.Errorf("%w: %w", mailgw.ErrNotGranted, err)
 	}
 	return mailbox.MailError(err)

@@ -6,13 +6,14 @@ import (
 	"io"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/internal/types/mailhooks"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/storage/virusscan"
 )
 
-// This file connects the mail gateway to the virus scanner, for files that are not stored.
+// This file connects the mail gateway to the scanners for viruses and data loss prevention, for files that are not stored.
 
 // Scans implements mailhooks.Scanner.
 func (p *Publisher) Scans() bool { return p.Core.Blobs.Scanner != nil }
@@ -45,9 +46,24 @@ func (p *Publisher) SkipTooLarge(f mailhooks.AttachedFile) error {
 	return &errkind.FileError{Why: "cannot be scanned for viruses: " + why}
 }
 
+// NeedsDLP implements mailhooks.DLP.
+func (p *Publisher) NeedsDLP(from string, recipients []string) bool {
+	return p.Core.NeedsDLP(from, recipients)
+}
+
+// CheckAttached implements mailhooks.DLP.
+func (p *Publisher) CheckAttached(ctx context.Context, f mailhooks.AttachedFile, size int64, content io.Reader) error {
+	file := icap.File{Name: f.Name, User: f.Sender, Size: size, Content: content}
+	return p.Core.DLP.CheckStream(ctx, describeAttached(f, auditchain.Event{}), f.Number, file)
+}
+
 func (p *Publisher) recordScan(f mailhooks.AttachedFile, event auditchain.Event) {
+	p.Core.AuditLog.Record(describeAttached(f, event))
+}
+
+func describeAttached(f mailhooks.AttachedFile, event auditchain.Event) auditchain.Event {
 	event.Account = f.Account
 	event.SentMessage = f.SentMessage
 	event.Message = auditchain.MessageDigest(f.MessageID)
-	p.Core.AuditLog.Record(event)
+	return event
 }

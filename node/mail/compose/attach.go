@@ -127,6 +127,9 @@ func (c *Composer) sendAttached(
 ) (result api.SendResult, err error) {
 	event.Account = string(caller.Account)
 	event.Via = string(authtypes.ViaMail)
+	if err := c.Links.CheckAttachments(ctx, event, s.from, addressStrings(s.to), files); err != nil {
+		return result, err
+	}
 	for i, f := range files {
 		if err := c.scan(ctx, i+1, f, event); err != nil {
 			return result, err

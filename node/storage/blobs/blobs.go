@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/coalesce"
 	"github.com/valise-mail/valise/internal/base/fdpool"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
+	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/cluster"
 	"github.com/valise-mail/valise/node/storage/blockstore"
@@ -67,9 +68,10 @@ type Config struct {
 
 // ScanPolicy configures virus scanning.
 type ScanPolicy struct {
-	Clamd              string // address of clamd; empty disables scanning
-	AllowIfUnavailable bool   // accept files unscanned while clamd is unavailable
-	AllowIfIncomplete  bool   // accept files that clamd could scan only in part
+	Clamd              string      // address of clamd
+	ICAP               icap.Client // used instead if Clamd is empty; without a URL, nothing is scanned
+	AllowIfUnavailable bool        // accept files unscanned while the scanner is unavailable
+	AllowIfIncomplete  bool        // accept files that it could scan only in part
 }
 
 // UrgentCollectInterval returns the interval between garbage collections while an erasure is pending. A durable upload must be

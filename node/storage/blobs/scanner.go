@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/format/textinput"
+	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/storage/blockstore"
@@ -23,25 +25,26 @@ import (
 const (
 	scanWorkers   = 4               // each reads one file; clamd has ten threads by default
 	scanQueueSize = 1024            // uploads block when the queue is full
-	scanTimeout   = 5 * time.Minute // for one file; clamd gives up after two by default
+	scanTimeout   = 5 * time.Minute // for one file, and more for a large one; clamd gives up after two by default
 	verdictTTL    = time.Hour       // virus signatures are updated several times a day
 	maxVerdicts   = 10_000
 	pingInterval  = time.Minute
 )
 
-// A scanner submits uploads to clamd after they are stored and before any record refers to them.
+// A scanner submits uploads to the virus scanner after they are stored and before any record refers to them.
 //
 // It reads each file back from the store, concurrently with replication and with the rest of the message. A slow client
-// therefore holds no clamd connection, and identical content is scanned only once. A nil scanner scans nothing.
+// therefore holds no connection to it, and identical content is scanned only once. A nil scanner scans nothing.
 type scanner struct {
 	service *Service
-	clamd   virusscan.Scanner
+	Engine  virusscan.Engine
+	addr    string
 	queue   chan *scanJob
 
 	mu               sync.Mutex           // guards the fields below
 	jobs             map[cid.Cid]*scanJob // running jobs and cached verdicts
-	connErr          error                // the last connection error; nil while clamd responds
-	unavailableSince time.Time            // when clamd became unavailable
+	connErr          error                // the last connection error; nil while the engine responds
+	unavailableSince time.Time            // when it became unavailable
 }
 
 // A scanJob is the scan of one blob. It continues after the uploader has disconnected, so that a retry finds the
@@ -49,6 +52,7 @@ type scanner struct {
 type scanJob struct {
 	root    cid.Cid
 	key     [32]byte
+	size    int64
 	started time.Time
 	done    chan struct{}
 
@@ -58,14 +62,20 @@ type scanJob struct {
 
 // OpenScanner starts the virus scan workers, if a scanner is configured.
 func (svc *Service) OpenScanner(context.Context) error {
-	if svc.Config.Scan.Clamd == "" {
+	policy := svc.Config.Scan
+	if policy.Clamd == "" && policy.ICAP.URL == "" {
 		return nil
 	}
 	s := &scanner{
 		service: svc,
-		clamd:   virusscan.Scanner{Addr: svc.Config.Scan.Clamd, Dial: svc.Config.Dial},
+		Engine:  &virusscan.Clamd{Addr: policy.Clamd, Dial: svc.Config.Dial},
+		addr:    cmp.Or(policy.Clamd, policy.ICAP.URL),
 		queue:   make(chan *scanJob, scanQueueSize),
 		jobs:    map[cid.Cid]*scanJob{},
+	}
+	if policy.Clamd == "" {
+		policy.ICAP.Dial = svc.Config.Dial
+		s.Engine = &virusscan.ICAP{Client: policy.ICAP}
 	}
 	svc.Scanner = s
 	for range scanWorkers {
@@ -88,7 +98,7 @@ func (s *scanner) begin(ctx context.Context, sealed blockstore.SealedContent) (*
 		return job, nil
 	}
 	s.evictVerdicts(now)
-	job := &scanJob{root: sealed.Root, key: sealed.Key, started: now, done: make(chan struct{})}
+	job := &scanJob{root: sealed.Root, key: sealed.Key, size: sealed.Size, started: now, done: make(chan struct{})}
 	s.jobs[job.root] = job
 	s.mu.Unlock()
 
@@ -140,14 +150,14 @@ func (s *scanner) run(ctx context.Context) error {
 }
 
 func (s *scanner) scanBlob(ctx context.Context, job *scanJob) (virusscan.Verdict, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, scanTimeout, errors.New("the scan took too long"))
+	ctx, cancel := context.WithTimeoutCause(ctx, max(scanTimeout, 2*icap.ScanTime(job.size)), errors.New("the scan took too long"))
 	defer cancel()
 	f, err := s.service.Open(ctx, job.root, job.key)
 	if err != nil {
 		return virusscan.Verdict{}, err
 	}
 	defer f.Close()
-	return s.clamd.Scan(ctx, f)
+	return s.Engine.Scan(ctx, f)
 }
 
 // finish completes a job. A failed job is not cached, so the next upload of that content is scanned again.
@@ -162,17 +172,17 @@ func (s *scanner) finish(job *scanJob, v virusscan.Verdict, err error) {
 	close(job.done)
 }
 
-// ping checks clamd, so that the operator learns of an outage before a sender does.
+// ping checks the engine, so that the operator learns of an outage before a sender does.
 func (s *scanner) ping(ctx context.Context) error {
 	pingCtx, cancel := context.WithTimeout(ctx, pingInterval/2)
 	defer cancel()
-	if err := s.clamd.Ping(pingCtx); ctx.Err() == nil {
+	if err := s.Engine.Ping(pingCtx); ctx.Err() == nil {
 		s.setAvailability(err)
 	}
 	return nil
 }
 
-// setAvailability records whether clamd responds, and logs when that changes.
+// setAvailability records whether the engine responds, and logs when that changes.
 func (s *scanner) setAvailability(err error) {
 	s.mu.Lock()
 	previous := s.connErr
@@ -185,9 +195,9 @@ func (s *scanner) setAvailability(err error) {
 	switch {
 	case err != nil && previous == nil:
 		s.service.Cluster.Log.Error("the virus scanner is not responding: "+s.consequence(),
-			"addr", s.clamd.Addr, "err", err)
+			"addr", s.addr, "err", err)
 	case err == nil && previous != nil:
-		s.service.Cluster.Log.Info("the virus scanner is responding again", "addr", s.clamd.Addr)
+		s.service.Cluster.Log.Info("the virus scanner is responding again", "addr", s.addr)
 	}
 }
 
@@ -198,7 +208,7 @@ func (s *scanner) consequence() string {
 	return "attachments and uploads are rejected until it responds"
 }
 
-// Warning returns a status line if clamd is unavailable, and "" otherwise.
+// Warning returns a status line if the engine is unavailable, and "" otherwise.
 func (s *scanner) Warning() string {
 	if s == nil {
 		return ""
@@ -209,7 +219,7 @@ func (s *scanner) Warning() string {
 		return ""
 	}
 	return fmt.Sprintf("the virus scanner at %s has not responded since %s: %s. Last error: %v",
-		s.clamd.Addr, s.unavailableSince.Format(time.RFC3339), s.consequence(), s.connErr)
+		s.addr, s.unavailableSince.Format(time.RFC3339), s.consequence(), s.connErr)
 }
 
 // AwaitScan waits for the verdict on an upload, and returns an error if it must not be shared. number is the file's
@@ -242,11 +252,11 @@ func (svc *Service) AwaitScan(ctx context.Context, sent authz.SentMessage, numbe
 }
 
 // ScanStream scans content that is not in the store, and returns an error if it must not be served. It passes any audit
-// event to record. hasVerdict is false if clamd gave none. A scanner must be configured.
+// event to record. hasVerdict is false if the engine gave none. A scanner must be configured.
 func (svc *Service) ScanStream(
 	ctx context.Context, r io.Reader, record func(auditchain.Event),
 ) (hasVerdict bool, err error) {
-	verdict, err := svc.Scanner.clamd.Scan(ctx, r)
+	verdict, err := svc.Scanner.Engine.Scan(ctx, r)
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)
 	}
@@ -254,7 +264,7 @@ func (svc *Service) ScanStream(
 		return false, err
 	}
 	// clamd disconnects if r is too slow. The source of r must not be able to fake an outage that way.
-	if err != nil && svc.Scanner.clamd.Ping(ctx) == nil {
+	if err != nil && svc.Scanner.Engine.Ping(ctx) == nil {
 		return false, fmt.Errorf("%w: %w", errkind.ErrNotScanned, err)
 	}
 	svc.Scanner.setAvailability(err)

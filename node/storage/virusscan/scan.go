@@ -1,4 +1,4 @@
-// Package virusscan checks streams for viruses with clamd, the ClamAV daemon.
+// Package virusscan checks streams for viruses with clamd, the ClamAV daemon, or with an ICAP service.
 //
 // It implements the INSTREAM and PING commands of clamd(8) directly, because the protocol is small and the existing
 // libraries are either unmaintained or immature.
@@ -21,17 +21,25 @@ import (
 	"strings"
 )
 
-// ErrUnavailable means that clamd could not be reached or gave no verdict. A retry may succeed.
+// ErrUnavailable means that the scanner could not be reached or gave no verdict. A retry may succeed.
 var ErrUnavailable = errors.New("the virus scanner is unavailable")
 
 // A Verdict is the result of a scan. The zero value means clean.
 type Verdict struct {
 	Signature  string // name of the virus found, if any
-	Unfinished string // clamd's reason for not scanning everything, if any
+	Unfinished string // the scanner's reason for not scanning everything, if any
 }
 
-// A Scanner is a clamd client. It is safe for concurrent use, and opens one connection per call.
-type Scanner struct {
+// An Engine is the client of a virus scanner. It is safe for concurrent use.
+type Engine interface {
+	// Scan streams r to the scanner and returns the verdict. Errors other than ErrUnavailable come from r.
+	Scan(ctx context.Context, r io.Reader) (Verdict, error)
+	// Ping checks that the scanner responds.
+	Ping(ctx context.Context) error
+}
+
+// Clamd is an Engine that uses clamd. It opens one connection per call.
+type Clamd struct {
 	Addr string                                                            // host:port, or "unix:" and the path of a socket
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil means a net.Dialer
 }
@@ -41,8 +49,8 @@ const (
 	maxReply  = 4 << 10
 )
 
-// Scan streams r to clamd and returns the verdict. Errors other than ErrUnavailable come from r.
-func (s *Scanner) Scan(ctx context.Context, r io.Reader) (Verdict, error) {
+// Scan implements Engine.
+func (s *Clamd) Scan(ctx context.Context, r io.Reader) (Verdict, error) {
 	conn, done, err := s.sendCommand(ctx, "zINSTREAM\x00")
 	if err != nil {
 		return Verdict{}, err
@@ -85,8 +93,8 @@ func fill(r io.Reader, buf []byte) (filled int, err error) {
 	return filled, err
 }
 
-// Ping checks that clamd responds.
-func (s *Scanner) Ping(ctx context.Context) error {
+// Ping implements Engine.
+func (s *Clamd) Ping(ctx context.Context) error {
 	conn, done, err := s.sendCommand(ctx, "zPING\x00")
 	if err != nil {
 		return err
@@ -103,7 +111,7 @@ func (s *Scanner) Ping(ctx context.Context) error {
 }
 
 // sendCommand opens a connection that closes with ctx, and sends a command.
-func (s *Scanner) sendCommand(ctx context.Context, command string) (conn net.Conn, done func(), err error) {
+func (s *Clamd) sendCommand(ctx context.Context, command string) (conn net.Conn, done func(), err error) {
 	network, addr := "tcp", s.Addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, addr = "unix", path

@@ -100,7 +100,7 @@ func TestScan(t *testing.T) {
 	}
 
 	for network, addr := range addrs {
-		s := &Scanner{Addr: addr}
+		s := &Clamd{Addr: addr}
 		if err := s.Ping(t.Context()); err != nil {
 			t.Errorf("%s: ping: %v", network, err)
 		}
@@ -116,7 +116,7 @@ func TestScan(t *testing.T) {
 func TestScanDistinguishesReaderAndScannerErrors(t *testing.T) {
 	t.Parallel()
 	l := startFakeClamd(t, "tcp", "127.0.0.1:0", 1<<20)
-	s := &Scanner{Addr: l.Addr().String()}
+	s := &Clamd{Addr: l.Addr().String()}
 	broken := errors.New("a block is gone")
 	_, err := s.Scan(t.Context(), io.MultiReader(strings.NewReader("half"), failingReader{broken}))
 	if !errors.Is(err, broken) || errors.Is(err, ErrUnavailable) {
@@ -157,7 +157,7 @@ func TestScanEndsWithItsContext(t *testing.T) {
 		cancel(cause)
 	}()
 
-	_, err = (&Scanner{Addr: l.Addr().String()}).Scan(ctx, strings.NewReader("x"))
+	_, err = (&Clamd{Addr: l.Addr().String()}).Scan(ctx, strings.NewReader("x"))
 	if !errors.Is(err, ErrUnavailable) || !errors.Is(err, cause) {
 		t.Errorf("got %v, want %v because of %v", err, ErrUnavailable, cause)
 	}
@@ -206,7 +206,7 @@ func FuzzParse(f *testing.F) {
 
 func TestScanOfTruncatedInputFails(t *testing.T) {
 	t.Parallel()
-	scanner := Scanner{Addr: startFakeClamd(t, "tcp", "127.0.0.1:0", chunkSize).Addr().String()}
+	scanner := Clamd{Addr: startFakeClamd(t, "tcp", "127.0.0.1:0", chunkSize).Addr().String()}
 	truncated := io.MultiReader(strings.NewReader("a harmless start"), iotest.ErrReader(io.ErrUnexpectedEOF))
 	if verdict, err := scanner.Scan(t.Context(), truncated); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("got %+v, %v, want the reader's error", verdict, err)

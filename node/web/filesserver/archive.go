@@ -64,6 +64,7 @@ func (g *Gateway) serveMessageArchive(w http.ResponseWriter, r *http.Request, re
 		p := &transferPart{req: linktypes.Request{Token: req.Token, CID: f.CID, Name: f.Name, Verification: req.Verification, Unlock: req.Unlock}}
 		p.req.ForDownload = g.config.Partner != nil && r.Method != http.MethodHead
 		p.req.Resumes = resumes
+		p.req.CanWait = req.CanWait
 		entries, err := g.openPart(r.Context(), p)
 		if err != nil {
 			g.fail(w, r, err)

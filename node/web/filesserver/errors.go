@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"strconv"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
@@ -152,6 +153,14 @@ var (
 		status: http.StatusForbidden, title: "blocked by virus scanner",
 		text: i18n.Key("recipient.error.scan_rejected"),
 	}
+	beingChecked = &errorResponse{
+		status: http.StatusServiceUnavailable, title: "file is being checked", retry: 2,
+		text: i18n.Key("recipient.error.being_checked"),
+	}
+	blocked = &errorResponse{
+		status: http.StatusForbidden, title: "blocked by data loss prevention",
+		text: i18n.Key("recipient.error.blocked"),
+	}
 	passwordRequired = &errorResponse{
 		status: http.StatusUnauthorized, title: "password required",
 		text: i18n.Key("recipient.error.password"),
@@ -201,6 +210,8 @@ var responses = []struct {
 }{
 	{errScanPending, scanPending},
 	{errkind.ErrNotScanned, scanUnavailable},
+	{linktypes.ErrBeingChecked, beingChecked},
+	{linktypes.ErrBlocked, blocked},
 	{linktypes.ErrUnknownPartner, unknownPartner},
 	{linktypes.ErrPartnerInvalid, partnerInvalid},
 	{linktypes.ErrPartnerUnreachable, partnerUnreachable},
@@ -320,6 +331,9 @@ func (g *Gateway) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, linktypes.ErrWithdrawn) && web.WantsPage(r) {
 		g.withdrawnPage(w, r, err)
 		return
+	}
+	if response == beingChecked && web.WantsPage(r) {
+		w.Header().Set("Refresh", strconv.Itoa(response.retry))
 	}
 	if response == scanRejected {
 		g.refuse(w, r, RefusalFor(err, g.language(r)))

@@ -153,6 +153,7 @@ func (g *Gateway) libraryRequest(r *http.Request, l link) linktypes.Request {
 	req := l.request(r.URL.Query())
 	req.Verification = g.cookie(r, verificationCookie)
 	req.Unlock = g.unlockOf(r)
+	req.CanWait = !web.WantsPage(r)
 	return req
 }
 

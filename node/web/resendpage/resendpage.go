@@ -145,6 +145,7 @@ var problems = []struct {
 	{links.ErrFolder, http.StatusConflict, "resend.error.folder"},
 	{links.ErrFileUnavailable, http.StatusConflict, "resend.error.unavailable"},
 	{errkind.ErrNotScanned, http.StatusServiceUnavailable, "resend.error.not_scanned"},
+	{errkind.ErrNotChecked, http.StatusServiceUnavailable, "resend.error.try_later"},
 	{authz.ErrNotFound, http.StatusNotFound, "sent.error.link_not_found.reason"},
 }
 
@@ -159,6 +160,9 @@ func explain(lang i18n.Lang, err error, refused []api.RejectedRecipient) (status
 		return http.StatusConflict, lang.T("resend.error.too_large", "size", lang.Size(compose.MaxAttachedBytes))
 	}
 	if rejection, ok := errors.AsType[*errkind.FileError](err); ok {
+		if rejection.DLPReason != "" {
+			return http.StatusConflict, lang.T("resend.error.blocked", "name", i18n.Printable(rejection.File), "reason", rejection.DLPReason)
+		}
 		return http.StatusConflict, lang.T("resend.error.virus", "name", i18n.Printable(rejection.File))
 	}
 	if stage, ok := errors.AsType[*smtpclient.StageError](err); ok && stage.Err == nil {

@@ -74,6 +74,8 @@ func Commands() []cli.Command {
 		declare(chatRemoveCommand),
 		declare(mailStatsCommand),
 		declare(mailArchiveCommand),
+		declare(dlpCommand),
+		declare(scanTestCommand),
 		declare(outboxRetryCommand),
 		declare(outboxDropCommand),
 		declare(outboxCommand),
