@@ -147,6 +147,7 @@ func TestPathsReachLibraryUnchanged(t *testing.T) {
 			if resp.StatusCode != 403 {
 				t.Errorf("got %s, want 403", resp.Status)
 			}
+			tt.want.CanWait = true // the request asks for no page
 			if diff := cmp.Diff([]linktypes.Request{tt.want}, requests); diff != "" {
 				t.Errorf("library requests (-want +got):\n%s", diff)
 			}
