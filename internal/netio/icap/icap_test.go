@@ -180,11 +180,17 @@ func TestTLSNeedsATrustedCertificate(t *testing.T) {
 	t.Parallel()
 	web := httptest.NewTLSServer(nil) // only for its certificate
 	defer web.Close()
-	c := clientFor(ReqMod, func(conn net.Conn) {
-		go func() { time.Sleep(time.Second); conn.Close() }() // an alert blocks on a connection without a buffer
-		replyWith(replies[0].reply, new(string))(tls.Server(conn, web.TLS))
-	})
-	c.URL = "icaps://example.com/scan"
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", web.TLS)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			go replyWith(replies[0].reply, new(string))(conn)
+		}
+	}()
+	c := &Client{URL: "icaps://" + listener.Addr().String() + "/scan", Method: ReqMod, MaxSize: 4 * chunkSize}
 	for _, want := range []string{"error", "passed"} {
 		if got := describe(c.Scan(t.Context(), File{Size: -1, Content: strings.NewReader(content)})); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -30,7 +30,7 @@ func (l *Library) requirePassed(tx authz.Reader, r linktypes.Request, g *authz.G
 	if err == nil && !settings.IsOn() {
 		return nil
 	}
-	if r.Through == nil { // a partner is an outsider, whoever reads through it
+	if r.Through == nil { // a request through a partner always counts as an outsider's
 		if isForOutsiders, err := linkstate.AdmitsOutsiders(tx, g); err != nil || !isForOutsiders {
 			return err
 		}

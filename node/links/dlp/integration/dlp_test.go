@@ -158,6 +158,21 @@ func TestVerdictIsForOneSender(t *testing.T) {
 	nodetest.WantEqual(t, "scans", strings.Join(scanner.Scans(), ", "), "ann@example.org /plan.txt, bob@example.org /plan.txt")
 }
 
+func TestKeptLinksOfALeaverServeOnlyWhatHasPassed(t *testing.T) {
+	ann, scanner := start(t)
+	folder := ann.Apply(api.DriveStep{Make: "Plans"}).ID
+	harmless := ann.NewLink(ann.Save(folder, "open.txt", "harmless").ID, api.Terms{})
+	marked := ann.NewLink(ann.Save(folder, "plan.txt", secret).ID, api.Terms{})
+	tree := ann.NewLink(folder, api.Terms{})
+	nodetest.TurnOnDLP(t, ann.Node, scanner)
+
+	nodetest.Offboard(t, ann, nodetest.NewEmployee(t, ann.Node, "bob"), "keep")
+	nodetest.WantServed(t, harmless, "harmless")
+	for _, url := range []string{marked, tree + "/plan.txt", tree + "?dl=1"} {
+		nodetest.WantServed(t, url, blocked)
+	}
+}
+
 func TestScannerOutageIsNoVerdict(t *testing.T) {
 	ann, scanner := start(t)
 	file := ann.Save("", "plan.txt", "harmless").ID
