@@ -201,10 +201,18 @@ type LinkFile struct {
 	Replaced    bool   `json:"replaced,omitempty"`    // the link serves a newer version, and still offers the one that was sent
 	Withdrawn   bool   `json:"withdrawn,omitempty"`   // the version that was sent is withdrawn
 
+	Blocked []BlockedFile `json:"blocked,omitempty"` // the file, or up to 100 files in the folder
+
 	ReplacedBy string `json:"replaced_by,omitempty"` // with revoked: the name of the file that the message serves instead
 	// Cause says why Valise has pinned the link: mailed (a working document, or a file in several messages), other_user,
 	// restored, recreated or no_access. It is "moved" for a link to a folder that awaits its owner's confirmation.
 	Cause string `json:"cause,omitempty"`
+}
+
+// A BlockedFile is one that a link does not serve, because data loss prevention has blocked its version.
+type BlockedFile struct {
+	Name   string `json:"name"`
+	Reason string `json:"reason"`
 }
 
 // LinkUse counts one recipient's accesses to a file. Downloads started with the button on the link's page are counted

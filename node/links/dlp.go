@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/internal/types/linktypes"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/links/dlp"
 	"github.com/valise-mail/valise/node/links/linkstate"
@@ -23,6 +24,8 @@ import (
 
 // newLinkWait is how long the creation of a link waits for verdicts. After that, its sender learns of a block by email.
 const newLinkWait = 10 * time.Second
+
+const maxBlockedShown = 100
 
 // checkNewLink fails if the link is for outsiders, and the scanner blocks one of its files or is unavailable. The files in
 // a folder are checked when they are requested.
@@ -81,6 +84,36 @@ func (a Attachment) versionFrom(account authz.AccountID, sender authz.Address) d
 		Account: account, Sender: sender, Name: a.Name, File: a.ID, Root: a.content.root, Size: a.Size,
 		Key: func() ([32]byte, error) { return a.content.key, nil },
 	}
+}
+
+// blockedIn lists what a link would serve of one of its files or folders, had the scanner not blocked it.
+func (d *describer) blockedIn(g *authz.Grant, name string, f linkstate.File) (blocked []api.BlockedFile, err error) {
+	blocks, isLoaded := d.blocks[g.Account]
+	if !isLoaded {
+		blocks, err = dlp.Blocks(d.tx, g.Account)
+		d.blocks[g.Account] = blocks
+	}
+	if len(blocks) == 0 || f.Revoked || f.Unavailable != "" {
+		return nil, err
+	}
+	if isForOutsiders, err := linkstate.AdmitsOutsiders(d.tx, g); err != nil || !isForOutsiders {
+		return nil, err
+	}
+	for _, b := range blocks {
+		var names []string
+		if f.Folder.ID != "" {
+			names, err = f.NamesWithRoot(d.tx, b.Root)
+		} else if b.Root.Equals(f.Default().Root) {
+			names = []string{name}
+		}
+		for _, name := range names {
+			blocked = append(blocked, api.BlockedFile{Name: name, Reason: b.Reason})
+		}
+		if err != nil || len(blocked) >= maxBlockedShown {
+			break
+		}
+	}
+	return blocked[:min(len(blocked), maxBlockedShown)], err
 }
 
 // NeedsDLP reports whether files that are attached to a message must pass the scanner. Without recipients, or after an

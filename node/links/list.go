@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/auditlog"
 	"github.com/valise-mail/valise/node/drive/filerecords"
+	"github.com/valise-mail/valise/node/links/dlp"
 	"github.com/valise-mail/valise/node/links/linksettings"
 	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/node/storage/blobs"
@@ -264,6 +265,7 @@ type describer struct {
 	now        time.Time
 	deliveries map[authz.SentMessageID]*delivery
 	senders    map[authz.FileID][]string
+	blocks     map[authz.AccountID][]dlp.Block
 }
 
 // A delivery is a sent-message record with the addresses of its recipients.
@@ -273,7 +275,10 @@ type delivery struct {
 }
 
 func newDescriber(tx *replication.Tx, now time.Time) *describer {
-	return &describer{tx: tx, now: now, deliveries: map[authz.SentMessageID]*delivery{}, senders: map[authz.FileID][]string{}}
+	return &describer{
+		tx: tx, now: now,
+		deliveries: map[authz.SentMessageID]*delivery{}, senders: map[authz.FileID][]string{}, blocks: map[authz.AccountID][]dlp.Block{},
+	}
 }
 
 // delivery treats a missing record as an empty one.
@@ -359,6 +364,10 @@ func (d *describer) status(g *authz.Grant) (api.LinkStatus, error) {
 			return status, err
 		}
 		file.Also, err = d.otherSenders(f.File, g.Sender)
+		if err != nil {
+			return status, err
+		}
+		file.Blocked, err = d.blockedIn(g, f.Name, state.Files[i])
 		if err != nil {
 			return status, err
 		}

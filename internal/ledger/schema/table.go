@@ -139,7 +139,7 @@ var table = map[string][]Kind{
 		{"nif", Dropped, Ignored, "link that followed a moved file"},
 	},
 	"node/links/dlp": {
-		{"nBn", Dropped, Ignored, "pending notice about a blocked file"},
+		{"nBn", Dropped, Ignored, "version that DLP has blocked"},
 		{"nBv", Dropped, Ignored, "DLP verdict"},
 	},
 	"node/links/linknotices": {

@@ -24,6 +24,8 @@ const (
 	Mark = "CONFIDENTIAL"
 	// Virus is the text that the virus scanners detect. The EICAR test file contains it.
 	Virus = "STANDARD-ANTIVIRUS-TEST"
+	// Encrypted is the text that a Server rejects as ClamAV does an encrypted file.
+	Encrypted = "/Encrypt"
 	// Rule is the reason that a Server gives for Mark.
 	Rule = "Company secrets"
 	// Limit is the number of bytes that a Server scans. It silently ignores the rest.
@@ -127,6 +129,8 @@ func (s *Server) answer(in *bufio.Reader) (string, error) {
 		return "200 OK\r\nX-Response-Desc: " + Rule + rejection, nil
 	case bytes.Contains(content, []byte(Virus)):
 		return "200 OK\r\nX-Infection-Found: Type=0; Resolution=2; Threat=Test.Virus;" + rejection, nil
+	case bytes.Contains(content, []byte(Encrypted)):
+		return "200 OK\r\nX-Infection-Found: Type=0; Resolution=2; Threat=Heuristics.Encrypted.PDF;" + rejection, nil
 	}
 	return "204 No modifications\r\n\r\n", nil
 }

@@ -32,7 +32,8 @@ func TestRecordsMatchTheirGoldenFiles(t *testing.T) {
 		URL: "icap://dlp/scan", Method: "REQMOD", MaxSize: 1 << 20, TestText: "secret", AllowUnscannable: true, Revision: "R",
 	})
 	checkGolden(t, "verdict", verdict{Revision: "R", Passed: true, Unscanned: true, Reason: "too large"})
-	checkGolden(t, "notice", notice{
+	checkGolden(t, "block", Block{
 		Account: "ann", Sender: "ann@example.org", Name: "a.txt", File: "f", Reason: "rule", At: time.Unix(1_800_000_000, 0).UTC(),
+		Revision: "R", IsKnown: true,
 	})
 }

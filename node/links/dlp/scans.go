@@ -205,8 +205,10 @@ func (s *scan) record(tx *replication.Tx, now time.Time) {
 		return
 	}
 	records.Put(tx, v.key(verdictPrefix), s.verdict)
-	if s.notify {
-		pending := notice{Account: v.Account, Sender: v.Sender, Name: v.Name, File: v.File, Reason: s.verdict.Reason, At: now}
-		records.Put(tx, v.key(noticePrefix), pending)
+	if !s.verdict.Passed {
+		records.Put(tx, v.key(blockPrefix), Block{
+			Account: v.Account, Sender: v.Sender, Name: v.Name, File: v.File,
+			Reason: s.verdict.Reason, At: now, Revision: s.verdict.Revision, IsKnown: !s.notify,
+		})
 	}
 }

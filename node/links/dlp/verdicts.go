@@ -76,6 +76,7 @@ func (c *Checker) Prune(ctx context.Context) error {
 			err = c.ledger.Update(ctx, func(tx *replication.Tx) error {
 				for _, key := range keys {
 					tx.Delete(key)
+					tx.Delete(append([]byte(blockPrefix), key[len(verdictPrefix):]...))
 				}
 				return nil
 			})

@@ -1,9 +1,13 @@
 package linkstate
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+
+	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive/drivetree"
@@ -83,6 +87,36 @@ func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 	// The inherited version is the one that was newest at the offboarding.
 	v, err := filerecords.InheritedVersion(tx, e.ID)
 	return withVersion(e, v, err)
+}
+
+// NamesWithRoot returns the names of the files in a linked folder that the link serves with the given content.
+func (f File) NamesWithRoot(tx authz.Reader, root cid.Cid) (names []string, _ error) {
+	folder := f.Folder.Resource()
+	drives := []authz.AccountID{folder.Drive}
+	for _, drive := range drivetree.NestedBelow(tx, folder) {
+		if nested, _ := drivetree.Nested(tx, drive); nested.Inherits() && slices.Contains(drives, nested.Parent) {
+			drives = append(drives, drive)
+		}
+	}
+	for _, drive := range drives {
+		ids, err := filerecords.FilesWithRoot(tx, drive, root)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range ids {
+			e, err := drivetree.Find(tx, drive, id)
+			if err == nil {
+				e, err = f.Access.VisibleEntry(tx, e)
+			}
+			if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
+				return nil, err
+			}
+			if err == nil && bytes.Equal(e.Root, root.Bytes()) && slices.Contains(e.Resource().Ancestors(tx), folder) {
+				names = append(names, e.Name)
+			}
+		}
+	}
+	return names, nil
 }
 
 // withVersion returns e with the version that a lookup has returned, or drivetree.ErrNotFound if that was deleted.

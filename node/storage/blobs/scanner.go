@@ -286,6 +286,9 @@ func (svc *Service) applyScanPolicy(job *scanJob, fileErr *errkind.FileError, re
 			return fmt.Errorf("%w: %w", errkind.ErrNotScanned, job.err)
 		}
 		event.About = "no answer"
+	case job.verdict.IsEncrypted():
+		fileErr.Why = "cannot be scanned for viruses: " + job.verdict.Signature
+		event.About = job.verdict.Signature
 	case job.verdict.Signature != "":
 		fileErr.Why = "has a virus: " + job.verdict.Signature
 		event.Action = adminlog.FileInfected

@@ -19,6 +19,9 @@ func (s *ICAP) Scan(ctx context.Context, r io.Reader) (Verdict, error) {
 		f.Size = sized.Size()
 	}
 	v, err := s.Client.Scan(ctx, f)
+	if rejection := (Verdict{Signature: v.Unscanned}); rejection.IsEncrypted() {
+		return rejection, nil
+	}
 	return Verdict{Signature: v.Blocked, Unfinished: v.Unscanned}, markUnavailable(err)
 }
 

@@ -164,6 +164,9 @@ func readReply(conn net.Conn) (string, error) {
 // limitsExceeded prefixes the signatures that AlertExceedsMax reports for incompletely scanned files.
 const limitsExceeded = "Heuristics.Limits.Exceeded"
 
+// IsEncrypted reports whether the signature names no virus, but a file that the scanner is set to reject as encrypted.
+func (v Verdict) IsEncrypted() bool { return strings.HasPrefix(v.Signature, "Heuristics.Encrypted") }
+
 // parse interprets clamd's reply to INSTREAM. An unrecognised reply is an error.
 func parse(reply string) (Verdict, error) {
 	text := strings.TrimPrefix(reply, "stream: ")

@@ -228,6 +228,12 @@ export type Audience = {
   more_links?: number
 }
 
+/** A BlockedFile is one that a link does not serve, because data loss prevention has blocked its version. */
+export type BlockedFile = {
+  name: string
+  reason: string
+}
+
 /** ChangeAccountRequest updates an account. Empty fields are left unchanged. */
 export type ChangeAccountRequest = {
   /** an address or id */
@@ -860,6 +866,8 @@ export type LinkDetails = {
 export type LinkFile = {
   /** other mailboxes that the same file was sent from */
   also?: string[]
+  /** the file, or up to 100 files in the folder */
+  blocked?: BlockedFile[]
   /** Cause says why Valise has pinned the link: mailed (a working document, or a file in several messages), other_user, restored, recreated or no_access. It is "moved" for a link to a folder that awaits its owner's confirmation. */
   cause?: string
   file: string

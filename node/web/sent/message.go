@@ -75,6 +75,9 @@ var statuses = []struct {
 }{
 	{i18n.Key("sent.status.closed"), func(l api.LinkStatus) bool { return l.State == linkstate.Closed }},
 	{i18n.Key("drive.links.locked"), func(l api.LinkStatus) bool { return isActive(l) && l.Locked }},
+	{i18n.Key("sent.status.blocked"), func(l api.LinkStatus) bool {
+		return l.State == linkstate.Open && slices.ContainsFunc(l.Files, func(f api.LinkFile) bool { return len(f.Blocked) > 0 })
+	}},
 	{i18n.Key("drive.links.file_request"), func(l api.LinkStatus) bool { return l.State == linkstate.Open && l.FileRequest }},
 	{i18n.Key("sent.status.wrong_file"), hasUsedWrongFile},
 	{i18n.Key("sent.status.downloaded"), hasUse(func(u api.LinkUse) bool { return u.Downloaded > 0 })},

@@ -43,6 +43,9 @@ func Link(w io.Writer, link api.LinkStatus, settings string) {
 		} else if f.Withdrawn && !f.Revoked {
 			fmt.Fprintln(t, "    the version that was sent is withdrawn")
 		}
+		for _, blocked := range f.Blocked {
+			fmt.Fprintf(t, "    not served: data loss prevention blocked %q: %s\n", blocked.Name, blocked.Reason)
+		}
 		for _, use := range f.Uses {
 			printLinkUse(t, use)
 		}

@@ -110,6 +110,8 @@ valise sent --update LINK-ID`,
 					f.Name += " (withdrawn)"
 				case f.Unavailable != "" && l.State == "open":
 					f.Name += " (unavailable)"
+				case len(f.Blocked) > 0:
+					f.Name += " (blocked)"
 				case f.Withdrawn:
 					f.Name += " (sent version withdrawn)"
 				case f.Cause != "":

@@ -322,3 +322,41 @@ func TestICAPVirusScanner(t *testing.T) {
 	scanner.Failing.Store(true)
 	wantError(t, store("other"), "not scanned for viruses")
 }
+
+// The node has no way to send mail.
+func TestLinksShowTheirSenderWhatIsBlocked(t *testing.T) {
+	ann, scanner := start(t)
+	folder := ann.Apply(api.DriveStep{Make: "Plans"}).ID
+	inner := ann.Apply(api.DriveStep{Make: "Old", In: folder}).ID
+	ann.Save(inner, "copy.txt", secret)
+	marked := ann.Save("", "plan.txt", secret).ID
+	file, tree := ann.NewLink(marked, api.Terms{}), ann.NewLink(folder, api.Terms{})
+	other := ann.NewLink(ann.Apply(api.DriveStep{Make: "Other"}).ID, api.Terms{})
+	blocks := func(link string) string { return fmt.Sprint(ann.Link(link).Files[0].Blocked) }
+	nodetest.TurnOnDLP(t, ann.Node, scanner)
+
+	wantError(t, share(ann, marked), icaptest.Rule)
+	awaitVerdicts(t, ann.Node, 1)
+	nodetest.WantEqual(t, "in the link to the file", blocks(file), "[{plan.txt "+icaptest.Rule+"}]")
+	nodetest.WantEqual(t, "in the link to the folder", blocks(tree), "[{copy.txt "+icaptest.Rule+"}]")
+	nodetest.WantEqual(t, "in another link", blocks(other), "[]")
+
+	ann.Save(inner, "copy.txt", "redacted")
+	nodetest.WantEqual(t, "after a correction", blocks(tree), "[]")
+
+	panel := "/links?open=" + ann.Link(file).Link
+	page := nodetest.AcceptInvitation(t, ann.Node, ann.Address).Open(panel).WantText(">Blocked<").WantText(icaptest.Rule)
+	must.OK(t, nodetest.ChangeDLP(t, ann.Node, api.DLPRequest{Off: true}))
+	if strings.Contains(page.Open(panel).Page, icaptest.Rule) {
+		t.Error("the block is still shown without DLP")
+	}
+}
+
+func TestEncryptedFileThatTheVirusScannerRejectsIsRefused(t *testing.T) {
+	t.Parallel()
+	scanner, c := icaptest.Start(t), nodetest.Config(t)
+	c.Scan.ICAP, c.Scan.ICAPMaxSize = scanner.URL, icaptest.Limit
+	ann := nodetest.NewEmployee(t, nodetest.InitAndStart(t, c), "ann")
+	_, err := ann.Node.Admin().Put(t.Context(), api.PutRequest{Account: ann.Address, Name: "a.pdf"}, strings.NewReader(icaptest.Encrypted))
+	wantError(t, err, "cannot be scanned for viruses: Heuristics.Encrypted")
+}

@@ -50,11 +50,12 @@ export const ownLinkControls = (id: string) => [
 ]
 
 export function usageNotes(entry: Entry, link: Link) {
-  const uses = link.files
-    .filter(f => f.file === entry.id)
+  const files = link.files.filter(f => f.file === entry.id)
+  const uses = files
     .flatMap(f => f.uses)
     .map(usage => (usage.who && link.to.length > 1 ? `${usage.who}: ` : '') + usageText(usage))
   return [
+    ...files.flatMap(f => f.blocked ?? []).map(({ name, reason }) => t('drive.links.blocked', { name, reason })),
     !!link.upload_limit && t('drive.links.received', { count: link.uploaded_files ?? 0 }),
     ...(uses.length || link.file_request ? uses : [t('drive.links.not_opened')]),
   ]

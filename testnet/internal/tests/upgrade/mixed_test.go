@@ -48,7 +48,7 @@ func TestMixedCluster(t *testing.T) {
 				c.checkWritesAndReads(t, ctx)
 			}
 			c.checkRevocations(t, ctx)
-			c.checkDLPWaits(t, ctx, phase.upgrade)
+			c.checkNewRulesWait(t, ctx, phase.upgrade)
 			c.checkRepair(t, ctx, phase.minority)
 		})
 		if !passed {
@@ -100,12 +100,16 @@ func (c *mixedCluster) checkWritesAndReads(t *testing.T, ctx context.Context) {
 	must.OK(t, c.VerifyFiles(ctx))
 }
 
-// checkDLPWaits checks that data loss prevention cannot be turned on while an old node would ignore it.
-func (c *mixedCluster) checkDLPWaits(t *testing.T, ctx context.Context, upgraded int) {
+// checkNewRulesWait checks that data loss prevention and a second factor cannot be required while an old node would ignore them.
+func (c *mixedCluster) checkNewRulesWait(t *testing.T, ctx context.Context, upgraded int) {
 	request := api.DLPRequest{URL: icaptest.Start(t).URL, MaxSize: icaptest.Limit}
 	_, err := c.admin(upgraded).DLP(ctx, request, func(api.ScannerTest) error { return nil })
 	if err == nil || !strings.Contains(err.Error(), api.ErrUpgradePending.Error()) {
 		t.Errorf("turning on DLP: got %v, want %v", err, api.ErrUpgradePending)
+	}
+	_, err = c.admin(upgraded).LoginPolicy(ctx, api.LoginPolicy{Require: "second-factor"})
+	if err == nil || !strings.Contains(err.Error(), api.ErrUpgradePending.Error()) {
+		t.Errorf("requiring a second factor: got %v, want %v", err, api.ErrUpgradePending)
 	}
 }
 
