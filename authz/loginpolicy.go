@@ -112,7 +112,12 @@ func (p LoginPolicy) checkSecondFactor(r Reader, a Account, l LogIn) error {
 }
 
 func (p LoginPolicy) lacksSecondFactor(r Reader, a Account) bool {
-	if !p.SecondFactor || !p.appliesTo(a) || HasSecondFactor(r, a.ID) {
+	return p.RequiresApp(r, a) && !HasSecondFactor(r, a.ID)
+}
+
+// RequiresApp reports whether an account must have a SecondFactor, because it has no passkey.
+func (p LoginPolicy) RequiresApp(r Reader, a Account) bool {
+	if !p.SecondFactor || !p.appliesTo(a) {
 		return false
 	}
 	for range Passkeys(r, a.ID) {

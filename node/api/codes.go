@@ -11,6 +11,7 @@ const (
 	CodeLocked      = "locked"       // someone else has locked the file, or one in the folder
 	CodeNoHistory   = "no_history"   // a folder's state at that time is unknown
 	CodeSameContent = "same_content" // a message already has the replacement's content
+	CodeBlocked     = "blocked"      // data loss prevention keeps a file from outsiders
 )
 
 type codedError struct {

@@ -6,8 +6,8 @@ type Problem struct {
 	Status int    `json:"status"`
 	Detail string `json:"detail"`
 	Hint   string `json:"hint,omitempty"`
-	// Code names some causes: name_taken, subfolder (one inside may not be changed), not_manager, into_itself, no_history
-	// and same_content.
+	// Code names some causes: name_taken, subfolder (one inside may not be changed), not_manager, into_itself, no_history,
+	// same_content and blocked.
 	Code string `json:"code,omitempty"`
 	// Slimmed is set if a deletion was rejected because these messages depend on it.
 	Slimmed *SlimmedMail `json:"slimmed,omitempty"`

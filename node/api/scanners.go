@@ -19,12 +19,14 @@ type DLP struct {
 	MaxSize     int64  `json:"max_size,omitempty"`    // the scanner's size limit in bytes
 	TestText    string `json:"test_text,omitempty"`   // a text that the scanner's rules block
 	Unscannable string `json:"unscannable,omitempty"` // "block" or "allow"
+	TextOnly    bool   `json:"text_only,omitempty"`   // the scanner reads only plain text, so other files are unscannable
 }
 
 // A ScannerTest reports what a scanner did with a test file.
 type ScannerTest struct {
-	Scanner string `json:"scanner"` // "virus" or "DLP"
-	Marked  bool   `json:"marked"`  // the file must be blocked; otherwise, it must pass
+	Scanner string `json:"scanner"`          // "virus" or "DLP"
+	Marked  bool   `json:"marked"`           // the file must be blocked; otherwise, it must pass
+	Zipped  bool   `json:"zipped,omitempty"` // the mark is in a ZIP file, which a scanner need not read
 	Size    int64  `json:"size"`
 	Result  string `json:"result"` // "passed", "blocked", "unscanned" or "failed"
 	Reason  string `json:"reason,omitempty"`

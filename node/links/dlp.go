@@ -30,18 +30,45 @@ const maxBlockedShown = 100
 // checkNewLink fails if the link is for outsiders, and the scanner blocks one of its files or is unavailable. The files in
 // a folder are checked when they are requested.
 func (l *Links) checkNewLink(ctx context.Context, s *Sharing) error {
-	sent, t := s.SentMessage, s.Terms
+	t := s.Terms
+	if t.Origin == IncomingMail || t.Origin == archivedMail {
+		return nil
+	}
+	return l.checkShared(ctx, s.SentMessage, s.Files, func(tx authz.Reader) (bool, error) {
+		isOutsider := func(a authz.Address) bool { return !linkstate.IsInsider(tx, s.SentMessage.From, a) }
+		return !t.Verification || len(t.internal) == 0 && slices.ContainsFunc(t.To, isOutsider), nil
+	})
+}
+
+// checkReplacement is checkNewLink for a file that is about to replace another, which the recipients would lose.
+func (l *Links) checkReplacement(ctx context.Context, p *replacement) error {
+	sent := authz.SentMessage{ID: p.grant.SentMessage, Account: p.grant.Account, From: p.grant.Sender}
+	files := []File{{ExistingID: authz.FileID(p.With), Name: p.Name}}
+	return l.checkShared(ctx, sent, files, func(tx authz.Reader) (isForOutsiders bool, err error) {
+		for _, link := range p.links {
+			g, err := authz.LoadGrant(tx, link.link)
+			if err == nil {
+				isForOutsiders, err = linkstate.AdmitsOutsiders(tx, &g)
+			}
+			if err != nil || isForOutsiders {
+				return isForOutsiders, err
+			}
+		}
+		return false, nil
+	})
+}
+
+func (l *Links) checkShared(ctx context.Context, sent authz.SentMessage, files []File, isForOutsiders func(authz.Reader) (bool, error)) error {
 	var versions []dlp.Version
 	err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		if t.Origin == IncomingMail || t.Origin == archivedMail {
-			return nil
-		}
 		settings, err := dlp.Settings(tx)
-		isOutsider := func(a authz.Address) bool { return !linkstate.IsInsider(tx, sent.From, a) }
-		if err != nil || !settings.IsOn() || t.Verification && (len(t.internal) > 0 || !slices.ContainsFunc(t.To, isOutsider)) {
+		if err != nil || !settings.IsOn() {
 			return err
 		}
-		for _, f := range s.Files {
+		if mustPass, err := isForOutsiders(tx); err != nil || !mustPass {
+			return err
+		}
+		for _, f := range files {
 			if v, ok := l.versionToShare(tx, sent, f); ok {
 				versions = append(versions, v)
 			}
@@ -127,7 +154,7 @@ func (l *Links) NeedsDLP(from string, recipients []string) bool {
 		domains := l.InternalDomains()
 		return len(recipients) == 0 || slices.ContainsFunc(recipients, func(text string) bool {
 			a, err := authz.ParseAddress(text)
-			return err != nil || !linkstate.IsInsider(tx, authz.Address(from), a) && !reachesColleague(tx, domains, a)
+			return err != nil || !linkstate.IsInsider(tx, authz.Address(from), a) && !authz.IsColleague(tx, domains, a)
 		}), nil
 	})
 }

@@ -66,6 +66,9 @@ func (s UserService) ReplaceAttachment(
 	}
 
 	if !plan.isDone {
+		if err := s.Core.checkReplacement(ctx, &plan); err != nil {
+			return result, err
+		}
 		for batch := range slices.Chunk(plan.links, moveBatch) {
 			plan.right, err = a.replaceIn(ctx, &plan, batch)
 			if err != nil {

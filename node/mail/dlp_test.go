@@ -1,14 +1,18 @@
 package mail_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/icaptest"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/replication"
 )
 
 var withSecret = strings.Replace(withMargins, margins, margins+icaptest.Mark, 1)
@@ -94,4 +98,71 @@ func TestBlockedFileIsNotSentFromTheDrive(t *testing.T) {
 	}
 	must.OK(t, a.compose("[attach] File", a.Save("", "open.txt", "harmless").ID, api.Terms{}))
 	a.wantMail("open.txt")
+}
+
+func TestPrivateAddressOfAUserIsAnOutsiders(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), defaultPolicy)
+	ann := nodetest.NewEmployee(t, c.node, "ann")
+	must.OK(t, c.node.Cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+		return authz.AddMailbox(tx, authz.Mailbox{Address: patAddress, Account: ann.ID, VerifiedBy: authz.ByCode})
+	}))
+	nodetest.TurnOnDLP(t, c.node, icaptest.Start(t))
+
+	kept := strings.Replace(withSecret, "X-Valise: link", "X-Valise: keep", 1)
+	wantErrorText(t, c.submit(annAddress, kept, patAddress), "554", icaptest.Rule)
+	_, err := c.node.Admin().Share(t.Context(), api.ShareRequest{
+		Account: ann.Address, File: ann.Save("", "plan.txt", icaptest.Mark).ID, Terms: api.Terms{To: []string{patAddress}, Verification: true},
+	})
+	wantErrorText(t, err, icaptest.Rule)
+}
+
+func TestBlockedFileReplacesNoAttachment(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), defaultPolicy)
+	ann := nodetest.NewEmployee(t, c.node, "ann")
+	must.OK(t, c.node.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(annAddress, c.server.Addr)))
+	link := c.sendFile(patAddress)
+	nodetest.TurnOnDLP(t, c.node, icaptest.Start(t))
+
+	_, err := c.replace(ann, link, ann.Save("", "plan.txt", icaptest.Mark).ID)
+	wantErrorText(t, err, icaptest.Rule)
+	nodetest.WantServed(t, link, margins)
+}
+
+func TestGivingAccessToABlockedFileNamesTheReason(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), defaultPolicy)
+	nodetest.NewEmployee(t, c.node, "bob")
+	must.OK(t, c.submit(annAddress, withSecret, bobAddress))
+	nodetest.TurnOnDLP(t, c.node, icaptest.Start(t))
+	notices := c.quote(annAddress, urlPattern.FindString(c.lastMail(bobAddress)), patAddress)
+	c.confirm(c.noticeURL(notices), patAddress).WantText(icaptest.Rule)
+}
+
+func TestMailPasswordsStillSendWithASecondFactor(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), defaultPolicy)
+	appPassword := c.addWithAppPassword(annAddress)
+	must.OK(t, c.node.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(annAddress, c.server.Addr)))
+	must.OK(t, c.node.Cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {
+		box, err := authz.FindMailbox(tx, annAddress)
+		return errors.Join(err, authz.PutSecondFactor(tx, box.Account, authz.SecondFactor{ID: "app"}))
+	}))
+	must.Value[api.LoginPolicy](t)(c.node.Admin().LoginPolicy(t.Context(), api.LoginPolicy{Require: "second-factor"}))
+	for _, password := range []string{smtptest.Password, appPassword} {
+		nodetest.WantEqual(t, "the reply", c.submitAs(annAddress, password, annAddress, annAddress), 250)
+	}
+}
+
+func TestMessageLeavesBeforeASlowVerdictAndItsSenderIsTold(t *testing.T) {
+	t.Parallel()
+	c, scanner := newCompany(t, nodetest.New(t), defaultPolicy), icaptest.Start(t)
+	nodetest.TurnOnDLP(t, c.node, scanner)
+	release := scanner.Hold(t)
+	must.OK(t, c.submit(annAddress, withSecret, patAddress))
+	tab := nodetest.NewTab(t, c.node).Open(urlPattern.FindString(c.lastMail(patAddress))).WantText("Being checked")
+	release()
+	nodetest.Eventually(t, "the notice", func() bool { return strings.Contains(strings.Join(c.inbox(annAddress), ""), icaptest.Rule) })
+	tab.Open(urlPattern.FindString(c.lastMail(patAddress))).WantText("does not allow this file")
 }

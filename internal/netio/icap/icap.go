@@ -16,9 +16,11 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errkind"
+	"github.com/valise-mail/valise/internal/format/units"
 )
 
 // ErrNoVerdict means that the scanner could not be reached, failed, or sent an unknown reply. A retry may succeed.
@@ -45,6 +47,8 @@ type Client struct {
 	URL     string // icap://HOST[:1344]/SERVICE, or icaps://HOST[:11344]/SERVICE for TLS
 	Method  string // ReqMod or RespMod
 	MaxSize int64  // the scanner's size limit in bytes
+	// TextOnly means that the scanner passes other formats unread, including encoded parts of a message.
+	TextOnly bool
 
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil means a net.Dialer
 	TLS  *tls.Config                                                       // nil trusts the system's authorities
@@ -98,6 +102,7 @@ func (c *Client) Scan(ctx context.Context, f File) (Verdict, error) {
 	if err != nil {
 		return Verdict{}, err
 	}
+	body.isPlainText = c.TextOnly && strings.HasPrefix(body.mediaType, "text/")
 	conn, err := c.connect(ctx)
 	if err != nil {
 		return Verdict{}, noVerdict(ctx, err)
@@ -127,11 +132,15 @@ func (c *Client) Scan(ctx context.Context, f File) (Verdict, error) {
 	case replyErr != nil:
 		return Verdict{}, noVerdict(ctx, replyErr)
 	}
-	return r.verdict(body), nil
+	verdict := r.verdict(body)
+	if verdict == (Verdict{}) && c.TextOnly && !body.isPlainText {
+		verdict.Unscanned = "the scanner reads only plain text"
+	}
+	return verdict, nil
 }
 
 func (c *Client) tooLarge() Verdict {
-	return Verdict{Unscanned: fmt.Sprintf("it exceeds the scanner's limit of %d bytes", c.MaxSize)}
+	return Verdict{Unscanned: "it exceeds the scanner's limit of " + units.FormatBinary(c.MaxSize)}
 }
 
 // Ping checks that the service exists (RFC 3507, section 4.10).

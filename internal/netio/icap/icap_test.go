@@ -156,7 +156,7 @@ func TestFileIsReturnedWhileItIsSent(t *testing.T) {
 		_, _ = io.WriteString(conn, encapsulated("", "req", post, ""))
 		_, _ = io.Copy(conn, in)
 	})
-	for size, want := range map[int64]string{c.MaxSize: "passed", c.MaxSize + 1: "unscanned: it exceeds the scanner's limit of 1048576 bytes"} {
+	for size, want := range map[int64]string{c.MaxSize: "passed", c.MaxSize + 1: "unscanned: it exceeds the scanner's limit of 1.0 MiB"} {
 		for _, declared := range []int64{size, -1} {
 			if got := describe(c.Scan(t.Context(), File{Size: declared, Content: strings.NewReader(strings.Repeat("x", int(size)))})); got != want {
 				t.Errorf("%d bytes, declared as %d: got %q, want %q", size, declared, got, want)

@@ -2,15 +2,18 @@
 package icaptest
 
 import (
+	"archive/zip"
 	"bufio"
 	"bytes"
 	"encoding/base64"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/textproto"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,7 +35,7 @@ const (
 	Limit = 1 << 20
 )
 
-// A Server is a small scanner that blocks Mark and Virus.
+// A Server is a small scanner that blocks Mark and Virus, also in a ZIP file.
 type Server struct {
 	Addr, URL string
 	Failing   atomic.Bool // it replies with status 500
@@ -112,6 +115,12 @@ func (s *Server) answer(in *bufio.Reader) (string, error) {
 		return "", err
 	}
 	_, _ = text.ReadLine() // ends the trailer
+	if archive, err := zip.NewReader(bytes.NewReader(content), int64(len(content))); err == nil {
+		for _, f := range archive.File {
+			unpacked, _ := fs.ReadFile(archive, f.Name)
+			content = slices.Concat(content, unpacked)
+		}
+	}
 
 	user, _ := base64.StdEncoding.DecodeString(header.Get("X-Authenticated-User"))
 	s.mu.Lock()

@@ -103,7 +103,7 @@ func TestPasswordAloneStartsNoSessionOnceTheSecondFactorIsOn(t *testing.T) {
 	typed := " " + code[:3] + " " + strings.Map(func(r rune) rune { return r - '0' + '０' }, code[3:])
 	f.wantSession("with a code as people type it", asked.EnterCode(typed), true)
 
-	f.wantSession("with a recovery code", f.enterPassword().EnterCode(strings.ToUpper(phone.RecoveryCodes[0])), true)
+	f.wantSession("with a recovery code", f.enterPassword().EnterCode(strings.ToUpper(phone.RecoveryCodes[0])).WantText("lost your phone"), true)
 	f.wantSession("with that code again", f.enterPassword().EnterCode(phone.RecoveryCodes[0]), false)
 	fresh := f.tab.Open("/account").WantText("Unused recovery codes: 9").Submit("/account/recovery-codes").RecoveryCodes()
 	f.wantSession("with a replaced code", f.enterPassword().EnterCode(phone.RecoveryCodes[1]), false)
@@ -209,7 +209,8 @@ func TestPolicyEnrolsUsersAtTheirNextLogin(t *testing.T) {
 	owner.SetUpApp()
 	f.wantSession("afterwards", owner, true)
 	f.wantSession("from an earlier form", thief.EnterCode(thief.Code(thief.ScanKey(), 0)), false)
-	owner.Open("/account").Submit("/account/second-factor/end").WantText("requires two-factor").WantText("On since")
+	owner.Open("/account").WantText("requires two-factor").Do(http.MethodPost, "/account/second-factor/end", nodetest.FieldsOf(owner.Open("/account").Page)).
+		WantText("requires two-factor").WantText("On since")
 
 	f.require("", "everyone")
 	owner = f.redeem(f.invitation())

@@ -18,6 +18,7 @@ type DLP struct {
 	AllowUnscannable bool   `cbor:"5,keyasint,omitempty"`
 	// Revision changes with the settings, and only its verdicts count. It is random, so that a restore cannot repeat one.
 	Revision string `cbor:"6,keyasint,omitempty"`
+	TextOnly bool   `cbor:"7,keyasint,omitempty"` // the scanner has missed the test text in a ZIP file
 
 	replication.Unknown
 }

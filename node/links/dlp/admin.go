@@ -48,7 +48,7 @@ func (a admin) DLP(ctx context.Context, r api.DLPRequest, report func(api.Scanne
 }
 
 func describe(s orgsettings.DLP) api.DLP {
-	shown := api.DLP{URL: s.URL, Method: s.Method, MaxSize: s.MaxSize, TestText: s.TestText, Unscannable: "block"}
+	shown := api.DLP{URL: s.URL, Method: s.Method, MaxSize: s.MaxSize, TestText: s.TestText, TextOnly: s.TextOnly, Unscannable: "block"}
 	if s.AllowUnscannable {
 		shown.Unscannable = "allow"
 	}
@@ -72,7 +72,8 @@ func (a admin) change(
 		if err := a.checker.client(settings).Validate(); err != nil {
 			return old, errhint.Add(err, `see "valise help dlp"`)
 		}
-		if err := a.checker.testDLP(ctx, settings, report); err != nil {
+		settings.TextOnly, err = a.checker.testDLP(ctx, settings, report)
+		if err != nil {
 			return old, err
 		}
 		event = event.WithDetail("%s, up to %d bytes, otherwise %s", settings.URL, settings.MaxSize, describe(settings).Unscannable)
@@ -132,7 +133,11 @@ func (a admin) TestScanners(
 		err = a.checker.testVirusScanner(ctx, collect)
 	}
 	if settings.IsOn() {
-		err = errors.Join(err, a.checker.testDLP(ctx, settings, collect))
+		isTextOnly, dlpErr := a.checker.testDLP(ctx, settings, collect)
+		if isTextOnly && !settings.TextOnly {
+			dlpErr = errhint.Add(errkind.Invalidf("the DLP scanner no longer reads ZIP files"), `repair it, or run "valise dlp --recheck"`)
+		}
+		err = errors.Join(err, dlpErr)
 	}
 	if len(result.Tests) == 0 {
 		return result, errhint.Add(errkind.Invalidf("this node has no scanner"), `set one under [scan], or with "valise dlp"`)

@@ -47,6 +47,7 @@ type Checker struct {
 	queue        chan *scan
 	scans        map[scanID]*scan // those that are queued or running, have just failed, or are not in the ledger yet
 	scanFinished chan struct{}
+	scanFailed   chan struct{}
 	problem      error // nil if the scanner answered the last ping
 }
 
@@ -180,13 +181,14 @@ func (c *Checker) currentSettings() (settings orgsettings.DLP, err error) {
 }
 
 func (c *Checker) client(s orgsettings.DLP) *icap.Client {
-	return &icap.Client{URL: s.URL, Method: s.Method, MaxSize: s.MaxSize, Dial: c.Blobs.Config.Dial}
+	return &icap.Client{URL: s.URL, Method: s.Method, MaxSize: s.MaxSize, TextOnly: s.TextOnly, Dial: c.Blobs.Config.Dial}
 }
 
 // submit sends a file to the scanner. An error is never a verdict.
 func (c *Checker) submit(ctx context.Context, settings orgsettings.DLP, f icap.File) (verdict, error) {
 	answer, err := c.client(settings).Scan(ctx, f)
 	if err != nil {
+		lifecycle.Wake(c.scanFailed)
 		return verdict{}, notChecked(err)
 	}
 	return judge(settings, answer), nil

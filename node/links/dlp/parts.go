@@ -19,7 +19,7 @@ const pingInterval = time.Minute
 func (c *Checker) Parts() service.Parts {
 	return service.Parts{
 		Jobs: []lifecycle.Job{
-			{Name: "DLP scanner", AtStart: true, Every: pingInterval, Run: c.Ping},
+			{Name: "DLP scanner", AtStart: true, Every: pingInterval, Wake: c.scanFailed, Run: c.Ping},
 			{
 				Name: "new DLP verdicts", Wake: c.scanFinished, Retry: backoff.Policy{First: time.Second, Max: time.Minute},
 				Failure: "cannot store DLP verdicts yet", Run: c.storeVerdicts,

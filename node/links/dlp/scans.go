@@ -51,6 +51,7 @@ func (c *Checker) Start(ledger *replication.DB) {
 	c.queue = make(chan *scan, queueSize)
 	c.scans = map[scanID]*scan{}
 	c.scanFinished = make(chan struct{}, 1)
+	c.scanFailed = make(chan struct{}, 1)
 	for range workers {
 		c.Lifecycle.Start("DLP scan", c.work)
 	}
@@ -149,10 +150,7 @@ func (c *Checker) run(ctx context.Context, s *scan) {
 		c.audit(s.version.describe(auditchain.Event{}), result)
 	}
 	close(s.done)
-	select {
-	case c.scanFinished <- struct{}{}:
-	default:
-	}
+	lifecycle.Wake(c.scanFinished)
 }
 
 func (c *Checker) scanVersion(ctx context.Context, s *scan) (verdict, error) {

@@ -1,6 +1,8 @@
 package dlp
 
 import (
+	"archive/zip"
+	"bytes"
 	"cmp"
 	"context"
 	"io"
@@ -44,39 +46,70 @@ func (t scannerTest) run(ctx context.Context, report func(api.ScannerTest) error
 	}
 	var failure error
 	for i, step := range steps {
-		answer, err := t.scan(ctx, step.file)
-		result := api.ScannerTest{Scanner: t.scanner, Marked: i > 0, Size: step.file.Size, Result: "passed"}
-		switch {
-		case err != nil:
-			result.Result, result.Reason = "failed", err.Error()
-		case answer.Blocked != "":
-			result.Result, result.Reason = "blocked", answer.Blocked
-		case answer.Unscanned != "":
-			result.Result, result.Reason = "unscanned", answer.Unscanned
-		}
+		result := t.send(ctx, step.file, api.ScannerTest{Marked: i > 0})
 		if err := report(result); err != nil {
 			return err
 		}
 		if !result.IsCorrect() {
 			failure = cmp.Or(failure, errhint.Add(errkind.Invalidf("the %s scanner %s", t.scanner, step.problem), step.hint))
 		}
-		if err != nil {
+		if result.Result == "failed" {
 			break
 		}
 	}
 	return failure
 }
 
-func (c *Checker) testDLP(ctx context.Context, settings orgsettings.DLP, report func(api.ScannerTest) error) error {
+func (t scannerTest) send(ctx context.Context, f icap.File, result api.ScannerTest) api.ScannerTest {
+	result.Scanner, result.Size, result.Result = t.scanner, f.Size, "passed"
+	switch answer, err := t.scan(ctx, f); {
+	case err != nil:
+		result.Result, result.Reason = "failed", err.Error()
+	case answer.Blocked != "":
+		result.Result, result.Reason = "blocked", answer.Blocked
+	case answer.Unscanned != "":
+		result.Result, result.Reason = "unscanned", answer.Unscanned
+	}
+	return result
+}
+
+// testDLP also finds out whether the scanner looks into a ZIP file, which is the format of most documents.
+func (c *Checker) testDLP(ctx context.Context, settings orgsettings.DLP, report func(api.ScannerTest) error) (isTextOnly bool, _ error) {
+	settings.TextOnly = false
 	mark := "\n" + settings.TestText + "\n"
 	large := textFile(mark)
 	large.Content = io.MultiReader(filler(settings.MaxSize-large.Size), large.Content)
 	large.Size = settings.MaxSize
-	return scannerTest{
+	test := scannerTest{
 		scanner: "DLP", scan: c.client(settings).Scan, small: textFile(harmlessText + mark), large: large,
 		missedHint: "set --test-text to a text that its rules block, or try the other --method",
 		limitHint:  "lower --max-size, or raise the scanner's own limit",
-	}.run(ctx, report)
+	}
+	if err := test.run(ctx, report); err != nil {
+		return false, err
+	}
+
+	// The repetitions make sure that the text is compressed.
+	archive, err := zipFile(strings.Repeat(harmlessText, 100) + mark)
+	if err != nil {
+		return false, err
+	}
+	result := test.send(ctx, archive, api.ScannerTest{Marked: true, Zipped: true})
+	if result.Result == "failed" {
+		err = errkind.Invalidf("the DLP scanner failed on a ZIP file: %s", result.Reason)
+	}
+	return result.Result == "passed", cmp.Or(report(result), err)
+}
+
+func zipFile(text string) (icap.File, error) {
+	var content bytes.Buffer
+	archive := zip.NewWriter(&content)
+	entry, err := archive.Create("valise-test.txt")
+	if err == nil {
+		_, err = io.WriteString(entry, text)
+	}
+	err = cmp.Or(err, archive.Close())
+	return icap.File{Name: "valise-test.zip", Size: int64(content.Len()), Content: &content}, err
 }
 
 func (c *Checker) testVirusScanner(ctx context.Context, report func(api.ScannerTest) error) error {

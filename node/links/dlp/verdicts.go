@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/internal/netio/icap"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/cluster/orgsettings"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/replication"
@@ -51,7 +52,7 @@ func (v verdict) refusal(number int, name string) error {
 	if v.Unscanned {
 		why = "cannot be checked for data loss prevention: "
 	}
-	return &errkind.FileError{Number: number, File: name, Why: why + v.Reason, DLPReason: v.Reason}
+	return api.WithCode(api.CodeBlocked, &errkind.FileError{Number: number, File: name, Why: why + v.Reason, DLPReason: v.Reason})
 }
 
 // verdictOn returns the verdict on a version, from the ledger or from a scan whose result has not got there.

@@ -32,10 +32,14 @@ func AdmitsOutsiders(tx authz.Reader, g *authz.Grant) (bool, error) {
 	return !onlyUsers && !g.UploadOnly, err
 }
 
-// IsInsider reports whether a recipient is the sender or another user.
+// IsInsider reports whether a recipient is the sender or another user. An address outside the connected domains does not
+// count if its user has added it, because anyone can add a private one.
 func IsInsider(tx authz.Reader, sender, recipient authz.Address) bool {
-	_, err := authz.FindMailbox(tx, recipient)
-	return err == nil || recipient == sender
+	box, err := authz.FindMailbox(tx, recipient)
+	if err != nil {
+		return recipient == sender
+	}
+	return box.VerifiedBy != authz.ByCode || authz.IsColleague(tx, nil, recipient)
 }
 
 // AdmitsOnlyColleagues reports whether a link requires verification, and accepts no outsider's address. If necessary, it asks for the

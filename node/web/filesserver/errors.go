@@ -211,6 +211,7 @@ var responses = []struct {
 	{errScanPending, scanPending},
 	{errkind.ErrNotScanned, scanUnavailable},
 	{linktypes.ErrBeingChecked, beingChecked},
+	{errkind.ErrNotChecked, beingChecked},
 	{linktypes.ErrBlocked, blocked},
 	{linktypes.ErrUnknownPartner, unknownPartner},
 	{linktypes.ErrPartnerInvalid, partnerInvalid},

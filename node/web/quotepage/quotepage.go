@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
@@ -183,6 +184,9 @@ func (h *handler) submit(r *http.Request, lang i18n.Lang, d linknotices.Decision
 }
 
 func explain(lang i18n.Lang, err error) (status int, text string) {
+	if file, ok := errors.AsType[*errkind.FileError](err); ok && file.DLPReason != "" {
+		return http.StatusForbidden, lang.T("drive.links.blocked", "name", i18n.Printable(file.File), "reason", file.DLPReason)
+	}
 	switch {
 	case errors.Is(err, linknotices.ErrNoticeExpired):
 		return http.StatusNotFound, lang.T("quoted.error.expired")

@@ -1219,7 +1219,7 @@ export type PassedOnLink = {
 
 /** A Problem is an RFC 9457 error response, extended with a hint on what to do next. */
 export type Problem = {
-  /** Code names some causes: name_taken, subfolder (one inside may not be changed), not_manager, into_itself, no_history and same_content. */
+  /** Code names some causes: name_taken, subfolder (one inside may not be changed), not_manager, into_itself, no_history, same_content and blocked. */
   code?: string
   detail: string
   hint?: string

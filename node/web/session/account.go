@@ -89,6 +89,7 @@ var doneMessages = map[string]i18n.Key{
 	"language":    "account.done.language_saved",
 	"attachments": "account.done.attach_list_saved",
 	"factor-off":  "account.done.second_factor_off",
+	"recovered":   "account.done.recovery_code_used",
 }
 
 func (pages *Pages) showAccount(w http.ResponseWriter, r *http.Request) {

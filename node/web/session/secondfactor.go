@@ -149,6 +149,7 @@ func (pages *Pages) totpKey(step *secondStep) (text string, link template.URL, e
 func (pages *Pages) finishSecondStep(w http.ResponseWriter, r *http.Request) {
 	v := secondStepView{State: r.PostFormValue("state"), Next: safeRedirectPath(cmp.Or(r.PostFormValue("next"), pages.Home))}
 	step := &secondStep{}
+	var method string
 	var err error
 	switch {
 	case web.WasDone(r):
@@ -159,13 +160,15 @@ func (pages *Pages) finishSecondStep(w http.ResponseWriter, r *http.Request) {
 	case step.Secret != nil:
 		v.RecoveryCodes, err = pages.setUpSecondFactor(w, r, step)
 	default:
-		err = pages.auth.logInWithSecondFactor(w, r, step)
+		method, err = pages.auth.logInWithSecondFactor(w, r, step)
 	}
 
 	_, mustWait := errors.AsType[*waitError](err)
 	switch {
 	case err == nil && v.RecoveryCodes != nil:
 		pages.showRecoveryCodes(w, r, v)
+	case err == nil && method == authz.ByRecoveryCode && v.Next == pages.Home:
+		http.Redirect(w, r, "/account?done=recovered", http.StatusSeeOther)
 	case mustWait || errors.Is(err, authz.ErrWrongCode) || errors.Is(err, authz.ErrCodeUsed) || errors.Is(err, errCodesUnavailable):
 		again := secondStepView{State: v.State, Next: v.Next, Problem: pages.userMessage(pages.langOf(r), err)}
 		pages.askForCode(w, r, rejectionStatus(w, err), step, again)
@@ -174,15 +177,15 @@ func (pages *Pages) finishSecondStep(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (auth *Authenticator) logInWithSecondFactor(w http.ResponseWriter, r *http.Request, step *secondStep) error {
+func (auth *Authenticator) logInWithSecondFactor(w http.ResponseWriter, r *http.Request, step *secondStep) (method string, err error) {
 	if err := auth.config.Ledger.Fresh(r.Context(), step.check); err != nil { // an outdated form must not use up attempts
-		return err
+		return "", err
 	}
-	method, err := auth.spendCode(r, step.Account)
+	method, err = auth.spendCode(r, step.Account)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return auth.startSession(w, r, authz.NewSecret(), step.Account, method, func(tx authz.ReadWriter) error { return step.check(tx) })
+	return method, auth.startSession(w, r, authz.NewSecret(), step.Account, method, func(tx authz.ReadWriter) error { return step.check(tx) })
 }
 
 // setUpSecondFactor turns a step's app on, replaces all of the account's sessions with a new one, and returns the recovery codes.
@@ -285,6 +288,7 @@ type secondFactorItem struct {
 	Available     bool   // the user logs in with a password
 	Since         string // empty if it is off
 	RecoveryCodes int
+	Required      bool // so it cannot be turned off
 }
 
 func (v *accountView) loadSecondFactor(tx authz.Reader, account authz.Account, since func(time.Time) string) error {
@@ -294,6 +298,7 @@ func (v *accountView) loadSecondFactor(tx authz.Reader, account authz.Account, s
 	if factor.ID != "" {
 		v.SecondFactor.Since = since(factor.Created)
 		v.SecondFactor.RecoveryCodes = len(factor.RecoveryCodes)
+		v.SecondFactor.Required = policy.RequiresApp(tx, account)
 	}
 	return cmp.Or(factorErr, err)
 }

@@ -59,6 +59,7 @@ func (auth *Authenticator) spendCode(r *http.Request, id authz.AccountID) (metho
 		}
 		secret, err := auth.config.SecondFactors.Open(factor.ID, factor.Secret)
 		if err != nil {
+			auth.config.Logger.WarnContext(r.Context(), "cannot read the secret of a second factor", "account", id, "err", err)
 			return fmt.Errorf("%w: %w", errCodesUnavailable, err)
 		}
 		method = authz.ByTOTP

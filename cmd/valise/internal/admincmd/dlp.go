@@ -24,6 +24,7 @@ applies to existing links. URL is icap://HOST[:PORT]/SERVICE, or icaps:// for TL
 
 Before a change is saved, the scanner must pass a harmless file, and block a small
 and a large file with the test text. The large one has the size of --max-size.
+If the scanner misses that text in a ZIP file, all but plain text counts as unscannable.
 Every change discards the stored verdicts. Omitted options keep their values.`,
 	Examples: `
 valise dlp --max-size 30MiB icaps://dlp.example.org/reqmod
@@ -67,8 +68,12 @@ valise dlp --off`,
 		if settings.Unscannable == "allow" {
 			unscannable = "allowed"
 		}
-		fmt.Fprintf(c.Stdout, "Files for outsiders must pass %s (%s).\nFiles above %s, and others that cannot be scanned, are %s.\n",
-			settings.URL, settings.Method, units.FormatBinary(settings.MaxSize), unscannable)
+		others := "those that the scanner reports as unreadable"
+		if settings.TextOnly {
+			others = "all but plain text, since this scanner does not read documents or archives"
+		}
+		fmt.Fprintf(c.Stdout, "Files for outsiders must pass %s (%s).\nUnscannable files are %s: those above %s, and %s.\n",
+			settings.URL, settings.Method, unscannable, units.FormatBinary(settings.MaxSize), others)
 		return nil
 	},
 }
@@ -78,7 +83,8 @@ var scanTestCommand = cli.Spec[*call]{
 	Long: `
 Sends a harmless file, and a small and a large marked file, from this node to its virus
 scanner and to the scanner for data loss prevention (DLP). It reports what happened to
-each, and fails unless exactly the marked files were blocked.
+each, and fails unless exactly the marked files were blocked. The DLP scanner also gets
+a marked ZIP file.
 
 The mark for the virus scanner is the harmless EICAR test file, which may raise an alert
 there. The large file has the size of the scanner's stated limit, or 10 MiB for clamd.`,
@@ -103,6 +109,9 @@ func scannerTestPrinter(c *call) func(api.ScannerTest) error {
 		kind, result := "harmless", t.Result
 		if t.Marked {
 			kind = "marked"
+		}
+		if t.Zipped {
+			kind += " ZIP"
 		}
 		if t.Reason != "" {
 			result += " (" + t.Reason + ")"

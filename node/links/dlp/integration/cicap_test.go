@@ -3,9 +3,11 @@
 package integration
 
 import (
+	"archive/zip"
 	"bytes"
 	"crypto/rand"
 	"encoding/base64"
+	"fmt"
 	"io"
 	"os"
 	"regexp"
@@ -150,4 +152,24 @@ func BenchmarkScanMemory(b *testing.B) {
 	status := must.Value[[]byte](b)(os.ReadFile("/proc/self/status"))
 	peak, _ := strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(status)[1]), 64)
 	b.ReportMetric(peak/1024, "peak-MiB")
+}
+
+func TestFormatsThatCICAPCannotReadAreNotPassed(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	must.OK(t, nodetest.ChangeDLP(t, ann.Node, api.DLPRequest{URL: icaptest.StartDLP(t, 1<<20), MaxSize: 1 << 20}))
+	var archive bytes.Buffer
+	w := zip.NewWriter(&archive)
+	fmt.Fprint(must.Value[io.Writer](t)(w.Create("word/document.xml")), strings.Repeat(secret, 100))
+	must.OK(t, w.Close())
+	for name, content := range map[string]string{
+		"plan.docx":  archive.String(),
+		"plan.pdf":   "%PDF-1.4\n(" + secret + ") Tj",
+		"utf-16.txt": "\xff\xfe" + strings.Join(strings.Split(secret, ""), "\x00") + "\x00",
+		"plan.eml": strings.Repeat("Received: from a by b\r\n", 100) + "content-transfer-encoding:  BASE64\r\n\r\n" +
+			base64.StdEncoding.EncodeToString([]byte(secret)),
+	} {
+		wantError(t, share(ann, ann.Save("", name, content).ID), "the scanner reads only plain text")
+	}
+	must.OK(t, share(ann, ann.Save("", "notes.txt", "Subject: harmless\n").ID))
 }

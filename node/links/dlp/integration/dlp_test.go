@@ -234,7 +234,8 @@ func TestScannerMustPassItsTest(t *testing.T) {
 			results = append(results, fmt.Sprint(r.Size, " ", r.Result))
 			return nil
 		}))
-	nodetest.WantEqual(t, "the results", strings.Join(results, ", "), "63 passed, 111 blocked, 1048576 blocked")
+	nodetest.WantEqual(t, "the ZIP file is blocked", strings.HasSuffix(results[3], "blocked"), true)
+	nodetest.WantEqual(t, "the results", strings.Join(results[:3], ", "), "63 passed, 111 blocked, 1048576 blocked")
 }
 
 func TestVerdictsAreSharedAndPruned(t *testing.T) {

@@ -12,7 +12,7 @@ export class ApiError extends Error {
     readonly slimmed?: SlimmedMail,
     code = '',
   ) {
-    super(codeMessage(code) ?? errorMessage(status, detail))
+    super(codeMessage(code, detail) ?? errorMessage(status, detail))
   }
 
   /** Whether the same request may succeed later. */
@@ -25,7 +25,7 @@ const saysNoCodes = (detail: string) => detail.includes('verification codes and 
 
 export const cannotSendCodes = (error: unknown) => error instanceof ApiError && saysNoCodes(error.detail)
 
-const codeMessage = (code: string) =>
+const codeMessage = (code: string, detail: string) =>
   ({
     name_taken: t('drive.error.name_taken'),
     subfolder: t('drive.error.subfolder'),
@@ -34,6 +34,7 @@ const codeMessage = (code: string) =>
     locked: t('drive.error.locked'),
     no_history: t('drive.error.no_history'),
     same_content: t('drive.replace.same_content'),
+    blocked: t('drive.error.blocked', { error: detail }),
   })[code]
 
 function errorMessage(status: number, detail: string) {
