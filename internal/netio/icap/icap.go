@@ -102,7 +102,9 @@ func (c *Client) Scan(ctx context.Context, f File) (Verdict, error) {
 	if err != nil {
 		return Verdict{}, err
 	}
-	body.isPlainText = c.TextOnly && strings.HasPrefix(body.mediaType, "text/")
+	if c.TextOnly {
+		body.plain = &plainText{holds: strings.HasPrefix(body.mediaType, "text/")}
+	}
 	conn, err := c.connect(ctx)
 	if err != nil {
 		return Verdict{}, noVerdict(ctx, err)
@@ -133,7 +135,7 @@ func (c *Client) Scan(ctx context.Context, f File) (Verdict, error) {
 		return Verdict{}, noVerdict(ctx, replyErr)
 	}
 	verdict := r.verdict(body)
-	if verdict == (Verdict{}) && c.TextOnly && !body.isPlainText {
+	if verdict == (Verdict{}) && c.TextOnly && !body.plain.holds {
 		verdict.Unscanned = "the scanner reads only plain text"
 	}
 	return verdict, nil

@@ -13,7 +13,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 )
@@ -57,19 +56,7 @@ type body struct {
 	digest    maphash.Hash
 	isSent    bool // completely
 
-	isPlainText bool   // so far; only tracked for Client.TextOnly
-	recent      []byte // the last chunk and the end of the one before, in lower case
-}
-
-var encodedPart = regexp.MustCompile(`content-transfer-encoding:\s{0,9}base64`)
-
-// inspect clears isPlainText if a chunk has binary data, or the header of an encoded part of a message.
-func (b *body) inspect(chunk []byte) {
-	const overlap = 64 // longer than a match of encodedPart
-	if b.isPlainText {
-		b.recent = append(append(b.recent[:0], b.recent[max(0, len(b.recent)-overlap):]...), bytes.ToLower(chunk)...)
-		b.isPlainText = bytes.IndexByte(chunk, 0) < 0 && !encodedPart.Match(b.recent)
-	}
+	plain *plainText // only for Client.TextOnly
 }
 
 func newBody(content io.Reader) (*body, error) {
@@ -117,7 +104,9 @@ func (b *body) send(conn net.Conn, header []byte, maxSize int64) error {
 
 		// The chunk of size 0 ends the body.
 		b.digest.Write(buffer[prefixLength : prefixLength+n])
-		b.inspect(buffer[prefixLength : prefixLength+n])
+		if b.plain != nil {
+			b.plain.inspect(buffer[prefixLength : prefixLength+n])
+		}
 		prefix := fmt.Sprintf("%x\r\n", n)
 		chunk := append(buffer[prefixLength-len(prefix):prefixLength+n], "\r\n"...)
 		copy(chunk, prefix)

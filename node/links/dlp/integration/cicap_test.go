@@ -92,9 +92,9 @@ func storedVersion(b *testing.B, n *nodetest.Node, content io.Reader) (check fun
 }
 
 // setScanner skips the test files, which would be as large as the limit.
-func setScanner(b *testing.B, n *nodetest.Node, url string, limit int64) {
+func setScanner(b *testing.B, n *nodetest.Node, url string, limit int64, isTextOnly bool) {
 	must.OK(b, n.Cluster.Ledger.Update(b.Context(), func(tx *replication.Tx) error {
-		records.Put(tx, orgsettings.DLPKey, orgsettings.DLP{URL: url, Method: icap.ReqMod, MaxSize: limit, Revision: "1"})
+		records.Put(tx, orgsettings.DLPKey, orgsettings.DLP{URL: url, Method: icap.ReqMod, MaxSize: limit, TextOnly: isTextOnly, Revision: "1"})
 		return nil
 	}))
 }
@@ -112,7 +112,7 @@ func BenchmarkScanOverhead(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			client, n := icap.Client{URL: start(b), Method: icap.ReqMod, MaxSize: limit}, nodetest.New(b)
 			check := storedVersion(b, n, bytes.NewReader(text))
-			setScanner(b, n, client.URL, limit)
+			setScanner(b, n, client.URL, limit, name == "filter")
 			var direct, stored time.Duration
 			for b.Loop() {
 				began := time.Now()
@@ -142,7 +142,7 @@ func BenchmarkScanMemory(b *testing.B) {
 	}
 	n := nodetest.New(b)
 	check := storedVersion(b, n, io.MultiReader(parts...))
-	setScanner(b, n, icaptest.Start(b).URL, size)
+	setScanner(b, n, icaptest.Start(b).URL, size, false)
 	debug.FreeOSMemory()
 	must.OK(b, os.WriteFile("/proc/self/clear_refs", []byte("5"), 0)) // resets the peak
 	b.SetBytes(size)

@@ -33,3 +33,27 @@ func TestRecipientWaitsForDataLossPrevention(t *testing.T) {
 	phone.WaitForText("Blocked by the sender's organisation")
 	phone.Screenshot("recipient-blocked")
 }
+
+func TestSenderSeesThatALinkIsBlocked(t *testing.T) {
+	t.Parallel()
+	u := newAdministrator(t, testnet.Config{})
+	file := u.put(u.drive, "plan.txt", icaptest.Mark).ID
+	u.post(u.drive, "letters", api.Message{To: []string{"p@example.net"}, Subject: "Plans", Files: []string{file}})
+	request := api.DLPRequest{URL: icaptest.Start(t).URL, MaxSize: icaptest.Limit}
+	must.Value[api.DLP](t)(u.cluster.Node(0).Admin().DLP(t.Context(), request, func(api.ScannerTest) error { return nil }))
+	messages := u.cluster.Mail.Messages()
+	u.Open(testnet.Links(messages[len(messages)-1].Data)[0])
+	u.WaitForText("Blocked by the sender's organisation")
+
+	must.OK(t, u.cluster.Wait(t.Context(), "the stored verdict", func() (bool, error) {
+		u.Open(u.site + "/links")
+		return u.Run(`return document.body.innerText.includes("Blocked")`) == true, nil
+	}))
+	u.click("Plans")
+	u.WaitForText(icaptest.Rule)
+	u.Screenshot("sent-blocked")
+	u.visit("top")
+	sharingUser{pageUser: u.pageUser}.command("plan.txt", "Share")
+	u.WaitForText(icaptest.Rule)
+	u.Screenshot("drive-blocked")
+}
