@@ -136,10 +136,15 @@ func (d *Dir) Close() {
 	d.Root.Close()
 }
 
+// OpenDir opens the folder at a path below d.
+func (d *Dir) OpenDir(path string) (*Dir, error) {
+	return dirOf(d.OpenRoot(path + "/.")) // the "/." prevents opening a FIFO
+}
+
 // Folder opens a subfolder. It returns ErrChanged unless that has the identity want, so that a symbolic link cannot
 // redirect it.
 func (d *Dir) Folder(path string, want Identity) (*Dir, error) {
-	sub, err := dirOf(d.OpenRoot(path + "/.")) // the "/." prevents opening a FIFO
+	sub, err := d.OpenDir(path)
 	if err == nil && (sub.Info.Identity != want || sub.Info.Device != d.Info.Device) {
 		sub.Close()
 		return nil, ErrChanged
@@ -206,7 +211,7 @@ func (d *Dir) Sync() error {
 
 // Move renames an entry. It fails with fs.ErrExist if the new name is taken.
 func (d *Dir) Move(name string, to *Dir, newName string) error {
-	err := d.rename(name, to, newName, false /* exchange */)
+	err := d.MoveExclusive(name, to, newName)
 	if !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
@@ -220,6 +225,11 @@ func (d *Dir) Move(name string, to *Dir, newName string) error {
 		return err
 	}
 	return os.Rename(filepath.Join(d.Name(), name), filepath.Join(to.Name(), newName))
+}
+
+// MoveExclusive is like Move, but fails with errors.ErrUnsupported if the file system cannot check the name atomically.
+func (d *Dir) MoveExclusive(name string, to *Dir, newName string) error {
+	return d.rename(name, to, newName, false /* exchange */)
 }
 
 // Exchange swaps two files atomically, or fails with errors.ErrUnsupported.

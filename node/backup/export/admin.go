@@ -63,11 +63,11 @@ func (a Admin) Export(
 	if err := os.Mkdir(r.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return result, backup.Hint(err)
 	}
-	root, err := os.OpenRoot(r.Dir)
+	target, err := OpenFolder(r.Dir)
 	if err != nil {
 		return result, backup.Hint(err)
 	}
-	defer root.Close()
+	defer target.Close()
 
 	err = a.Update(ctx, func(tx *replication.Tx) error {
 		adminlog.Record(tx, event)
@@ -80,8 +80,11 @@ func (a Admin) Export(
 		return result, records.WithHint(err)
 	}
 
-	job := &Export{Links: a.Service.Links, Target: NewFolder(root), Progress: progress}
+	job := &Export{Links: a.Service.Links, Target: target, Progress: progress}
 	result, err = job.Run(ctx, authz.AccountID(event.Account))
+	if err == nil {
+		err = target.Sync()
+	}
 	if failed, ok := errors.AsType[*os.PathError](err); ok {
 		err = privatelog.Mark(err, failed.Path)
 	}

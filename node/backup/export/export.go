@@ -25,8 +25,8 @@
 //
 // An export can be resumed. Each file is written under a temporary name, synced and renamed. The microseconds of its
 // modification time hold a checksum of its CID (for a message, of its ID), so a later run skips unchanged files without
-// reading them. Files from earlier runs are never deleted. All writes go through os.Root, so neither a name nor a
-// symbolic link can lead outside the target directory.
+// reading them. The directories are synced at the end. Files from earlier runs are never deleted. All paths are resolved
+// by os.Root, so neither a name nor a symbolic link can lead outside the target directory.
 package export
 
 import (
@@ -74,9 +74,11 @@ type Export struct {
 	// Sample means that the node has all manifests but only some content, because it comes from a trial restore.
 	Sample bool
 
-	writers *errgroup.Group
-	mu      sync.Mutex // guards result and Progress
-	result  api.Exported
+	smallWrites chan func() error
+	authorNames map[authz.AccountID]string // a cache
+
+	mu     sync.Mutex // guards result and Progress
+	result api.Exported
 
 	// The tables of the current directory. Their errors are checked when they are closed.
 	index, authors, members *table
@@ -95,12 +97,28 @@ type driveDir struct {
 // the result.
 func (e *Export) Run(ctx context.Context, only authz.AccountID) (api.Exported, error) {
 	e.result.Problems = []string{}
-	e.writers, ctx = errgroup.WithContext(transfer.Scan(ctx))
-	e.writers.SetLimit(1 + concurrentFiles)
-	e.writers.Go(func() error { return e.exportDrives(ctx, only) })
-	err := e.writers.Wait()
+	e.authorNames = map[authz.AccountID]string{}
+	e.smallWrites = make(chan func() error)
+	group, ctx := errgroup.WithContext(transfer.Scan(ctx))
+	for range concurrentFiles { // a new goroutine for each file would have to grow its stack
+		group.Go(e.runSmallWrites)
+	}
+	group.Go(func() error {
+		defer close(e.smallWrites)
+		return e.exportDrives(ctx, only)
+	})
+	err := group.Wait()
 	slices.Sort(e.result.Problems)
 	return e.result, err
+}
+
+func (e *Export) runSmallWrites() error {
+	for write := range e.smallWrites {
+		if err := write(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (e *Export) exportDrives(ctx context.Context, only authz.AccountID) error {
@@ -336,13 +354,17 @@ func (e *Export) eachEntry(dir driveDir, folder authz.FileID, fn func(drivetree.
 func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.Entry, relPath string) error {
 	var versions []filerecords.Version
 	var authors []string
-	err := e.view(func(tx *replication.Tx) error {
-		for v, err := range filerecords.Versions(tx, entry.ID) {
-			if err != nil {
-				return err
+	err := e.view(func(tx *replication.Tx) (err error) {
+		versions, err = versionsOf(tx, entry)
+		if err != nil {
+			return err
+		}
+		for _, v := range versions {
+			author := cmp.Or(v.By, dir.drive)
+			if e.authorNames[author] == "" {
+				e.authorNames[author] = driveview.DisplayName(tx, author)
 			}
-			versions = append(versions, v)
-			authors = append(authors, driveview.DisplayName(tx, cmp.Or(v.By, dir.drive)))
+			authors = append(authors, e.authorNames[author])
 		}
 		grantees, err := drivetree.FileGrantees(tx, entry.ID)
 		if err != nil {
@@ -373,6 +395,21 @@ func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.E
 		}
 	}
 	return nil
+}
+
+func versionsOf(tx authz.Reader, file drivetree.Entry) (versions []filerecords.Version, _ error) {
+	if file.Version == 1 { // a scan costs several times as much as a read
+		if v, err := filerecords.VersionByNumber(tx, file.ID, 1); err == nil {
+			return []filerecords.Version{v}, nil
+		}
+	}
+	for v, err := range filerecords.Versions(tx, file.ID) {
+		if err != nil {
+			return nil, err
+		}
+		versions = append(versions, v)
+	}
+	return versions, nil
 }
 
 func modifiedAt(version filerecords.Version) time.Time {
@@ -456,7 +493,10 @@ func (e *Export) writeIfChanged(ctx context.Context, f File, count *int, open fu
 	if f.Size > smallFileSize {
 		return e.writeAndCount(ctx, f, count, open)
 	}
-	e.writers.Go(func() error { return e.writeAndCount(ctx, f, count, open) })
+	select {
+	case e.smallWrites <- func() error { return e.writeAndCount(ctx, f, count, open) }:
+	case <-ctx.Done():
+	}
 	return ctx.Err()
 }
 

@@ -10,8 +10,11 @@ import (
 	"os"
 	"path"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
@@ -39,23 +42,98 @@ type Target interface {
 
 // A Folder is a Target on disk. No name or symbolic link can make it write outside its root.
 type Folder struct {
-	*os.Root
+	root  *localfs.Dir
 	syncs *localfs.SyncGroup
+
+	mu       sync.RWMutex            // guards the maps; the open directories are used under its read lock
+	openDirs map[string]*localfs.Dir // resolving a path costs as much as writing a small file
+	unsynced map[string]bool         // the directories for Sync to flush
 }
+
+const maxOpenDirs = 64
 
 // partialPrefix starts the temporary names of the files being written. A file is renamed only once it is complete and
 // synced, so a resumed export can skip it.
 const partialPrefix = ".partial"
 
-// NewFolder returns a Target, and deletes the temporary files of an interrupted run.
-func NewFolder(root *os.Root) Folder {
+// OpenFolder opens an existing directory as a Target, and deletes the temporary files of an interrupted run.
+func OpenFolder(dir string) (*Folder, error) {
+	root, err := localfs.Open(dir)
+	if err != nil {
+		return nil, err
+	}
 	leftovers, _ := fs.Glob(root.FS(), partialPrefix+"*")
 	for _, name := range leftovers {
 		if isOurs := name == partialPrefix || strings.HasPrefix(name, partialPrefix+"-"); isOurs {
 			_ = root.Remove(name)
 		}
 	}
-	return Folder{root, localfs.NewSyncGroup()}
+	return &Folder{root: root, syncs: localfs.NewSyncGroup(), openDirs: map[string]*localfs.Dir{}, unsynced: map[string]bool{}}, nil
+}
+
+// Close closes the directories.
+func (d *Folder) Close() {
+	d.closeDirs()
+	d.root.Close()
+}
+
+// Sync makes a finished export durable. It flushes the directories, because their files are flushed already.
+func (d *Folder) Sync() error {
+	var flushes errgroup.Group
+	flushes.SetLimit(concurrentFiles)
+	for name := range d.unsynced {
+		flushes.Go(func() error { return d.flush(name) })
+	}
+	return flushes.Wait()
+}
+
+func (d *Folder) flush(name string) error {
+	f, err := d.root.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := d.syncs.Sync(f, 0); errors.Is(err, syscall.EIO) || isFull(err) { // not all systems can flush a directory
+		return err
+	}
+	return nil
+}
+
+func (d *Folder) closeDirs() {
+	for _, dir := range d.openDirs {
+		dir.Close()
+	}
+	clear(d.openDirs)
+}
+
+// inDir calls fn with an open directory. It creates the directory and its parents if they are missing.
+func (d *Folder) inDir(name string, fn func(*localfs.Dir) error) error {
+	d.mu.RLock()
+	if dir := d.openDirs[name]; dir != nil {
+		defer d.mu.RUnlock()
+		return fn(dir)
+	}
+	d.mu.RUnlock()
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.openDirs[name] == nil {
+		if err := d.root.MkdirAll(name, 0o700); err != nil {
+			return err
+		}
+		dir, err := d.root.OpenDir(name)
+		if err != nil {
+			return err
+		}
+		if len(d.openDirs) == maxOpenDirs {
+			d.closeDirs()
+		}
+		d.openDirs[name] = dir
+		for above := name; !d.unsynced[above]; above = path.Dir(above) {
+			d.unsynced[above] = true
+		}
+	}
+	return fn(d.openDirs[name])
 }
 
 // modTime returns the file's time, with the microseconds replaced by a checksum of f.ContentID. This lets Has notice
@@ -66,58 +144,72 @@ func (f File) modTime() time.Time {
 }
 
 // Folder creates a directory and its parents.
-func (d Folder) Folder(name string) error { return d.MkdirAll(name, 0o700) }
+func (d *Folder) Folder(name string) error {
+	return d.inDir(name, func(*localfs.Dir) error { return nil })
+}
 
 // Has reports whether the file exists with the expected size and time. On a file system without microsecond timestamps,
 // it does not recognise any file.
-func (d Folder) Has(f File) bool {
-	info, err := d.Lstat(f.Path)
+func (d *Folder) Has(f File) bool {
+	var info fs.FileInfo
+	err := d.inDir(path.Dir(f.Path), func(dir *localfs.Dir) (err error) {
+		info, err = dir.Lstat(path.Base(f.Path))
+		return err
+	})
 	return err == nil && info.Size() == f.Size && info.ModTime().Equal(f.modTime())
 }
 
 // Write creates or replaces a file atomically.
-func (d Folder) Write(f File, content io.Reader) error {
+func (d *Folder) Write(f File, content io.Reader) error {
 	mode := os.FileMode(0o600)
 	if f.Executable {
 		mode = 0o700
 	}
 	partialName := partialPrefix + "-" + rand.Text()
-	out, err := d.OpenFile(partialName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	out, err := d.root.OpenFile(partialName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
 
 	if err := d.fillAndRename(out, partialName, f, content); err != nil {
-		_ = d.Remove(partialName)
+		_ = d.root.Remove(partialName)
 		return err
 	}
 	return nil
 }
 
 // fillAndRename writes content to the temporary file out, closes it and moves it to f.Path.
-func (d Folder) fillAndRename(out *os.File, partialName string, f File, content io.Reader) error {
+func (d *Folder) fillAndRename(out *os.File, partialName string, f File, content io.Reader) error {
 	_, copyErr := io.Copy(out, content)
+	timeErr := d.root.Chtimes(partialName, f.modTime(), f.modTime())
 	syncErr := d.syncs.Sync(out, f.Size)
 	closeErr := out.Close()
-	timeErr := d.Chtimes(partialName, f.modTime(), f.modTime())
-	if err := cmp.Or(copyErr, syncErr, closeErr, timeErr); err != nil {
+	if err := cmp.Or(copyErr, timeErr, syncErr, closeErr); err != nil {
 		return err
 	}
-	if d.Rename(partialName, f.Path) == nil { // most files have their folder already
-		return nil
-	}
-	if err := d.Folder(path.Dir(f.Path)); err != nil {
-		return err
-	}
-	return d.Rename(partialName, f.Path)
+	return d.inDir(path.Dir(f.Path), func(dir *localfs.Dir) error {
+		if d.root.MoveExclusive(partialName, dir, path.Base(f.Path)) == nil {
+			return nil
+		}
+		return d.root.Rename(partialName, f.Path) // slower, and replaces an outdated file
+	})
 }
 
 // Index creates or truncates an index file.
-func (d Folder) Index(name string) (io.WriteCloser, error) {
+func (d *Folder) Index(name string) (io.WriteCloser, error) {
 	if err := d.Folder(path.Dir(name)); err != nil {
 		return nil, err
 	}
-	return d.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := d.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	return syncingFile{f}, err
+}
+
+// A syncingFile is flushed when it is closed.
+type syncingFile struct{ *os.File }
+
+func (f syncingFile) Close() error {
+	syncErr := f.Sync()
+	return cmp.Or(syncErr, f.File.Close())
 }
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
