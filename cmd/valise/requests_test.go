@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,12 +12,14 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/fstest"
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/usercmd"
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/testutil/must"
@@ -67,6 +70,9 @@ var countedCommands = []string{
 	"rm tree/#",
 	"rewind --at NOW tree",
 	"trash empty --yes",
+	"sync tree Uploaded",
+	"sync downloaded/tree Uploaded", // adopts a copy
+	"sync empty Uploaded",
 }
 
 // uncountedCommands lists the other commands, by reason.
@@ -75,7 +81,7 @@ var uncountedCommands = map[string][]string{
 	"only reads or changes the state of a synced folder": {
 		"status", "unsync", "unmount", "pause", "resume", "bandwidth", "exclude", "include", "keep-offline",
 	},
-	"runs until it is stopped": {"sync", "mount", "watch"},
+	"runs until it is stopped": {"mount", "watch"},
 }
 
 func TestRequestsOfEveryCommandAreCounted(t *testing.T) {
@@ -170,7 +176,7 @@ func newCountedUser(t *testing.T, cluster *testnet.Cluster, name string, size in
 		if transferRequest.MatchString(r.Method + " " + r.URL.Path) {
 			// A growing delay lets the batches fill up on a machine of any speed.
 			time.Sleep(time.Duration(min(u.transfers.Add(1), 20)) * 10 * time.Millisecond)
-		} else {
+		} else if !strings.HasSuffix(r.URL.Path, "/changes") { // sync reads those after each batch and status request
 			u.requests.Add(1)
 		}
 		forward.ServeHTTP(w, r)
@@ -212,8 +218,19 @@ func (u *countedUser) run(line string) (requests, transfers int64) {
 			args = append(args, strings.ReplaceAll(word, "#", fmt.Sprint(i)))
 		}
 	}
+	ctx, stop := context.WithCancel(u.t.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop()
+	if args[0] == "sync" {
+		watcher.Go(func() {
+			for lifecycle.Sleep(ctx, 20*time.Millisecond) && !foldersync.StatusOf(ctx, args[1]).Same {
+			}
+			stop()
+		})
+	}
 	var stdout, stderr strings.Builder
-	if code := newProgram().Run(u.t.Context(), args, strings.NewReader(""), &stdout, &stderr); code != 0 {
+	if code := newProgram().Run(ctx, args, strings.NewReader(""), &stdout, &stderr); code != 0 {
 		u.t.Fatalf("valise %s: exit status %d: %s", line, code, stderr.String())
 	}
 	u.output = stdout.String()

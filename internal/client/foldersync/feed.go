@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -185,42 +185,30 @@ func (f *feed) notePrivacy(root api.DriveEntry) {
 	}
 }
 
-// listBatch lists some of the folders whose children are not known yet. It fetches their first pages concurrently, and
-// further pages in sequence.
+// listBatch lists some of the folders whose children are not known yet. A recursive listing would include ignored folders.
 func (f *feed) listBatch(ctx context.Context) error {
-	folders := f.list(unlisted, 0, maxConcurrentLists)
-	pages := make([]api.Listing, len(folders))
-	errs := make([]error, len(folders))
-	fetchNextPage := func(i int, driveID string) {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		pages[i], errs[i] = f.client.Lookup(ctx, driveID, "", pages[i].Next)
-	}
-
-	var wg sync.WaitGroup
+	folders := f.list(unlisted, 0, planBatchSize)
+	lookups := make([]api.Lookup, len(folders))
 	for i, folder := range folders {
-		driveID := f.Get(folder).Drive.ID
-		wg.Go(func() { fetchNextPage(i, driveID) })
+		lookups[i].In = f.Get(folder).Drive.ID
 	}
-	f.await(ctx, wg.Wait)
+	next, stop := iter.Pull2(f.client.ListAll(ctx, lookups...))
+	defer stop()
 
-	f.aheadOfCursor = true
-	for i, folder := range folders {
-		f.change(folder, func(item *syncItem) { item.Drive.HasIgnored = false })
-		for errs[i] == nil {
-			for _, entry := range pages[i].Entries {
-				f.claimChange(api.DriveChange{DriveEntry: entry}) // the listing may be ahead of the feed
-				f.applyEntry(entry, false /* isChange */)
-			}
-			f.checkpoint()
-			if pages[i].Next == "" {
-				break
-			}
-			fetchNextPage(i, pages[i].Entry.ID)
-		}
-		if errs[i] != nil {
+	for _, folder := range folders {
+		var listing api.Listing
+		var err error
+		f.await(ctx, func() { listing, err, _ = next() })
+		f.aheadOfCursor = true
+		if err != nil {
 			f.hasUnreadChanges = true // the folder may be gone
-			return errs[i]
+			return err
+		}
+		f.change(folder, func(item *syncItem) { item.Drive.HasIgnored = false })
+		for _, entry := range listing.Entries {
+			f.claimChange(api.DriveChange{DriveEntry: entry}) // the listing may be ahead of the feed
+			f.applyEntry(entry, false /* isChange */)
+			f.checkpoint()
 		}
 		f.change(folder, func(item *syncItem) { item.Drive.Unlisted = false })
 	}

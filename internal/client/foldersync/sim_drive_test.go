@@ -20,7 +20,7 @@ import (
 )
 
 // A simDrive is an in-memory drive with the part of the HTTP API that the engine uses for small files. It answers batch
-// transfers as a node without them does. Every file has a link. A client's token is its name.
+// requests as a node without them does. Every file has a link. A client's token is its name.
 type simDrive struct {
 	*http.ServeMux
 	// onStore is called before a version is added, and onTrash for each file that is deleted together with its links.
@@ -66,6 +66,7 @@ func newSimDrive() *simDrive {
 		"GET activity":                      constant(struct{}{}),
 		"PUT files/{id}/lock":               constant(struct{}{}),
 		"DELETE files/{id}/lock":            constant(struct{}{}),
+		"POST batch/lookup":                 constant(http.StatusNotFound),
 		"POST batch/upload":                 constant(http.StatusNotFound),
 		"OPTIONS ":                          constant(http.StatusNotFound),
 	} {
