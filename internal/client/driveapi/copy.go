@@ -296,7 +296,7 @@ func (c *Copier) copyNewFiles(ctx context.Context, current *Client, sources []ap
 	for _, e := range sources {
 		lookups = append(lookups, api.Lookup{In: folder, Path: e.Name})
 	}
-	targets, _ := current.statAll(ctx, lookups)
+	targets, _ := current.StatAll(ctx, lookups)
 
 	copies := map[string]api.DriveEntry{}
 	var steps []api.DriveStep

@@ -137,8 +137,8 @@ func (l *lister) batchSize(queue []api.Lookup) int {
 	return len(queue)
 }
 
-// statAll returns the entry of each lookup. A missing one has no ID.
-func (c *Client) statAll(ctx context.Context, lookups []api.Lookup) (entries []api.DriveEntry, _ error) {
+// StatAll returns the entry of each lookup. A missing one has no ID.
+func (c *Client) StatAll(ctx context.Context, lookups []api.Lookup) (entries []api.DriveEntry, _ error) {
 	for i := range lookups {
 		lookups[i].EntryOnly = true
 	}

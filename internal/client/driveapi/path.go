@@ -45,7 +45,7 @@ func (c *Client) Match(ctx context.Context, args ...string) (all []api.DriveEntr
 	for _, arg := range args {
 		lookups = append(lookups, api.Lookup{Path: Path(arg)})
 	}
-	literals, err := c.statAll(ctx, lookups)
+	literals, err := c.StatAll(ctx, lookups)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (c *Client) matchChildren(ctx context.Context, parents []api.DriveEntry, co
 		}
 	}
 	if !hasWildcards {
-		matches, err := c.statAll(ctx, lookups)
+		matches, err := c.StatAll(ctx, lookups)
 		return slices.DeleteFunc(matches, func(e api.DriveEntry) bool { return e.ID == "" }), err
 	}
 

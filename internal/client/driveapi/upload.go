@@ -58,7 +58,7 @@ func (c *Copier) uploadAll(ctx context.Context, from []string, folder api.DriveE
 		}
 		lookups = append(lookups, api.Lookup{In: folder.ID, Path: cmp.Or(name, filepath.Base(full))})
 	}
-	existing, err := c.statAll(ctx, lookups)
+	existing, err := c.StatAll(ctx, lookups)
 	if err != nil {
 		return err
 	}

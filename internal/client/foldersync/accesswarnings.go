@@ -76,6 +76,7 @@ func (e *engine) runUploadChecks(ctx context.Context, client *driveapi.Client) {
 		if len(logged) > maxAccessChecks {
 			clear(logged)
 		}
+		dropUnlinkedFolders(ctx, client, batch)
 		for id, entry := range batch {
 			change := previewAccess(ctx, client, api.AccessAction{ID: id, Upload: true}, requestTimeout)
 			e.offerUpdates(entry, change.Mailed, logged)
@@ -92,6 +93,27 @@ func (e *engine) runUploadChecks(ctx context.Context, client *driveapi.Client) {
 			}
 		}
 		lifecycle.Sleep(ctx, e.scaled(accessCheckDelay))
+	}
+}
+
+// dropUnlinkedFolders removes the folders that no link serves from a batch of checks. That saves a request for each.
+func dropUnlinkedFolders(ctx context.Context, client *driveapi.Client, batch map[string]api.DriveEntry) {
+	var folders []api.Lookup
+	for id, entry := range batch {
+		if id != entry.ID {
+			folders = append(folders, api.Lookup{In: id})
+		}
+	}
+	if len(folders) < 2 {
+		return
+	}
+	marking := *client
+	marking.Outsiders = true
+	entries, _ := marking.StatAll(ctx, folders) // after an error, all are checked
+	for _, folder := range entries {
+		if folder.Outsiders == (api.Outsiders{}) {
+			delete(batch, folder.ID)
+		}
 	}
 }
 

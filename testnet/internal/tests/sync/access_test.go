@@ -3,6 +3,8 @@ package sync
 import (
 	"io"
 	"net/http"
+	"path"
+	"sync/atomic"
 	"testing"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -44,6 +46,23 @@ func testAccessChanges(t *testing.T, newClient func(testing.TB, *driveapi.Client
 
 	c.sh("echo 2 >public/new")
 	c.waitForMessage(`Added files to "Work/public": this gives outsiders access`)
+
+	var previews atomic.Int64
+	c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+		if path.Base(r.URL.Path) == "preview" {
+			previews.Add(1)
+		}
+		return pass()
+	})
+	c.sh("mkdir $(seq 30) public/a public/b; for folder in $(seq 30) public/a; do echo 3 >$folder/new; done")
+	c.waitForMessage(`Added files to "Work/public/a": this gives outsiders access`)
+	waitConverged(c)
+	c.sh("echo 4 >public/b/new")
+	c.waitForMessage(`Added files to "Work/public/b": this gives outsiders access`)
+	if previews.Load() > 15 {
+		t.Errorf("%d requests checked the access to 30 folders without links", previews.Load())
+	}
+
 	c.sh("mv notes public")
 	c.waitForMessage(`notes": this gives outsiders access`)
 	c.sh("rm offer")
