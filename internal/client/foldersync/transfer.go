@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -117,13 +118,22 @@ func (t *transfer) run(ctx context.Context) error {
 // write will change the file's stamp.
 func (t *transfer) openCompleteFile() (*os.File, error) {
 	disk, name := t.item.Disk, t.item.On[local].Name
+	t.root.AwaitStable(disk.Stamp, 2*time.Second-time.Since(t.started))
+	isReplaced := t.step.Kind == reconcile.Update && t.step.Side == local
+	if !isReplaced { // most files need no check of their folder, which costs as much as reading them
+		f, err := t.root.File(path.Join(t.dir, name), disk.Stamp)
+		if err != nil || !localfs.HasWriter(f) {
+			return f, err
+		}
+		f.Close()
+	}
+
 	dir, err := t.root.Folder(t.dir, t.dirID)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
-	dir.AwaitStable(disk.Stamp, 2*time.Second-time.Since(t.started))
-	if t.step.Kind == reconcile.Update && t.step.Side == local {
+	if isReplaced {
 		if err := checkUntouched(dir, t.item); err != nil {
 			return nil, err
 		}
