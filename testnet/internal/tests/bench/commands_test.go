@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -59,6 +61,23 @@ func (o office) time(row string, client *driveapi.Client, args ...string) {
 	o.times[row] += timeCommand(o.b, o.binary, client, args...)
 }
 
+// timeSync times the first sync of a local folder with the drive's folder of the same name, and discards the sync state.
+func (o office) timeSync(row string, client *driveapi.Client, dir string) {
+	ctx, cancel := context.WithTimeout(o.b.Context(), 10*time.Minute)
+	defer cancel()
+	cmd := proctest.UserCommand(o.b, o.binary, client, "sync", dir, filepath.Base(dir))
+	o.times[row] += timeAfterSync(func() {
+		must.OK(o.b, cmd.Start())
+		for !foldersync.StatusOf(ctx, dir).Same {
+			must.OK(o.b, ctx.Err())
+			time.Sleep(250 * time.Millisecond) // each request for the status costs the client a round trip
+		}
+	})
+	must.OK(o.b, cmd.Process.Signal(os.Interrupt))
+	must.OK(o.b, cmd.Wait())
+	must.OK(o.b, foldersync.Unsync(ctx, dir))
+}
+
 // smallTree returns a folder with files of 4 KiB, 20 to a subfolder, at a depth of three.
 func smallTree(b *testing.B, count int) string {
 	files := fstest.MapFS{}
@@ -71,7 +90,7 @@ func smallTree(b *testing.B, count int) string {
 	return dir
 }
 
-// BenchmarkHomeOfficeTree copies and lists 5,000 files in 278 folders. The past is listed without a delay, just after they
+// BenchmarkHomeOfficeTree copies, lists and syncs 5,000 files in 278 folders. The past is listed without a delay, just after they
 // were all stored.
 func BenchmarkHomeOfficeTree(b *testing.B) {
 	tree := smallTree(b, 5000)
@@ -81,6 +100,17 @@ func BenchmarkHomeOfficeTree(b *testing.B) {
 		o.time("ls", o.far, "ls", "-r", "Project")
 		o.time("unchanged", o.far, "cp", "-r", tree, "drive:")
 		o.time("down", o.far, "cp", "-r", "drive:Project", b.TempDir())
+		o.timeSync("sync-adopt", o.far, tree)
+	})
+}
+
+// BenchmarkFirstSync uploads 50,000 files, and then adopts them with a new sync state. The baseline copies as many other files.
+func BenchmarkFirstSync(b *testing.B) {
+	synced, copied := smallTree(b, 50_000), smallTree(b, 50_000)
+	benchOffice(b, func(o office) {
+		o.timeSync("up", o.near, synced)
+		o.timeSync("adopt", o.near, synced)
+		o.time("cp", o.near, "cp", "-r", copied, "drive:Copied")
 	})
 }
 
