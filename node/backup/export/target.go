@@ -93,10 +93,11 @@ func (d *Folder) flush(name string) error {
 		return err
 	}
 	defer f.Close()
-	if err := d.syncs.Sync(f, 0); errors.Is(err, syscall.EIO) || isFull(err) { // not all systems can flush a directory
-		return err
+	err = d.syncs.Sync(f, 0)
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // the file system cannot flush a directory
+		return nil
 	}
-	return nil
+	return err
 }
 
 func (d *Folder) closeDirs() {
