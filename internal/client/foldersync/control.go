@@ -37,6 +37,14 @@ type controlServer struct {
 	queue []queuedRequest
 
 	reload atomic.Pointer[func()] // stops the engine, so that the next one reads the settings again
+	// watching is signalled when a paused folder has been scanned, or cannot be.
+	watching atomic.Pointer[chan struct{}]
+}
+
+func (c *controlServer) noteWatching() {
+	if watching := c.watching.Load(); watching != nil {
+		lifecycle.Wake(*watching)
+	}
 }
 
 // A queuedRequest is work for the engine's goroutine.

@@ -19,6 +19,9 @@ func (f *folder) watchWhilePaused(ctx context.Context) error {
 		}
 		lifecycle.Sleep(ctx, f.scaled(renameDelay))
 	}
+	if ctx.Err() == nil {
+		f.control.noteWatching()
+	}
 	<-ctx.Done()
 	return nil
 }
@@ -45,6 +48,9 @@ func (f *folder) scanWhilePaused(ctx context.Context) error {
 		}
 		if err := e.saveIfChanged(); err != nil {
 			return err
+		}
+		if ctx.Err() == nil { // otherwise, a reload is waiting for the next scanner
+			f.control.noteWatching()
 		}
 		if !e.awaitLocalChange(ctx) {
 			return e.scanRemainingEvents(ctx)

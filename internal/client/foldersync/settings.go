@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 )
@@ -79,6 +80,9 @@ func ChangeSettings(ctx context.Context, dir string, change func(*Settings)) (Se
 	return s, nil
 }
 
+// firstScanWait is how long a pause waits for the first scan of the paused folder.
+const firstScanWait = 5 * time.Second
+
 // runWithSettings runs one engine. It returns nil when the settings change.
 func (f *folder) runWithSettings(ctx context.Context, runEngine func(context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -86,8 +90,16 @@ func (f *folder) runWithSettings(ctx context.Context, runEngine func(context.Con
 	defer close(stopped)
 	defer cancel()
 	f.control.reload.Store(new(func() {
+		watching := make(chan struct{}, 1)
+		f.control.watching.Store(&watching)
 		cancel()
 		<-stopped
+		if s, _ := readSettings(f.Dir); s.Paused { // a save before the first scan would count as one while the client was stopped
+			select {
+			case <-watching:
+			case <-time.After(firstScanWait):
+			}
+		}
 	}))
 
 	wasPaused := f.settings.Paused
