@@ -34,20 +34,17 @@ type firstListing struct {
 
 	mu       sync.Mutex
 	requests map[localfs.Identity]*folderRequest
-	indexes  map[localfs.Identity]FolderIndex
+	served   chan struct{} // closed when the engine has next worked on the requests
 }
 
 // A folderRequest asks the engine to complete a folder. All callers that wait for that folder share it.
 type folderRequest struct {
-	folder  localfs.Identity
-	indexed chan struct{} // closed when the folder has an index
-	done    chan struct{}
-	err     error // valid once done is closed
+	folder localfs.Identity
+	done   chan struct{}
+	err    error // valid once done is closed
 
-	// wanted holds the indexed names that programs are waiting for. Each channel is closed when its name has left the index.
-	// It is guarded by firstListing.mu.
-	wanted    map[string]chan struct{}
-	wantsMore atomic.Bool // a name was added since the engine last checked
+	wanted    map[string]bool // the indexed names that programs have waited for, true until served; guarded by firstListing.mu
+	wantsMore atomic.Bool     // a name was added since the engine last checked
 }
 
 // request returns the open request for a folder, or a new one.
@@ -58,9 +55,7 @@ func (l *firstListing) request(folder localfs.Identity) *folderRequest {
 		l.requests = map[localfs.Identity]*folderRequest{}
 	}
 	if l.requests[folder] == nil {
-		l.requests[folder] = &folderRequest{
-			folder: folder, indexed: make(chan struct{}), done: make(chan struct{}), wanted: map[string]chan struct{}{},
-		}
+		l.requests[folder] = &folderRequest{folder: folder, done: make(chan struct{}), wanted: map[string]bool{}}
 	}
 	return l.requests[folder]
 }
@@ -79,12 +74,33 @@ func (l *firstListing) respond(r *folderRequest, err error) {
 	close(r.done)
 }
 
+// nextServed returns a channel that is closed by the next call of notifyServed.
+func (l *firstListing) nextServed() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.served == nil {
+		l.served = make(chan struct{})
+	}
+	return l.served
+}
+
+func (l *firstListing) notifyServed() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.served != nil {
+		close(l.served)
+		l.served = nil
+	}
+}
+
 // inFirstListing reports whether any folder may be incomplete. v is nil for a synced folder.
 func (v *Virtual) inFirstListing() bool {
 	return v != nil && !v.AlreadyListed && !v.listing.finished.Load()
 }
 
-func (v *Virtual) completeDir() string { return filepath.Join(v.dir, metaDirName, completeDirName) }
+func (v *Virtual) completeDir() string {
+	return filepath.Join(v.folder.Dir, metaDirName, completeDirName)
+}
 
 func (v *Virtual) completeMarker(folder localfs.Identity) string {
 	return filepath.Join(v.completeDir(), fmt.Sprintf("%d-%d", folder.Inode, folder.Born))
@@ -95,6 +111,9 @@ func (v *Virtual) IsComplete(folder localfs.Identity) bool {
 	if !v.inFirstListing() {
 		return true
 	}
+	if folder == (localfs.Identity{}) { // it has not been created
+		return false
+	}
 	_, err := os.Lstat(v.completeMarker(folder))
 	return err == nil || !v.inFirstListing() // the markers may just have been removed
 }
@@ -104,60 +123,60 @@ func (v *Virtual) MarkComplete(folder localfs.Identity) {
 	if v.inFirstListing() {
 		_ = os.Mkdir(v.completeDir(), 0o700) // it may exist
 		_ = os.WriteFile(v.completeMarker(folder), nil, 0o600)
-		v.listing.mu.Lock()
-		defer v.listing.mu.Unlock()
-		delete(v.listing.indexes, folder)
 	}
 }
 
 // AwaitComplete gives a folder priority in the first listing, and waits until it is complete. It fails if the folder
 // cannot be completed now, for example because the server is unreachable or syncing is paused.
 func (v *Virtual) AwaitComplete(ctx context.Context, folder localfs.Identity) error {
-	return v.await(ctx, v.listing.request(folder), nil)
+	return v.await(ctx, v.listing.request(folder), func() bool { return false })
 }
 
-// AwaitNames is like AwaitComplete, but also returns once the folder has an index.
-func (v *Virtual) AwaitNames(ctx context.Context, folder localfs.Identity) error {
-	r := v.listing.request(folder)
-	if v.Index(folder) != nil { // from an earlier request, which may have failed
-		lifecycle.Wake(v.control.Load().queued)
-		return nil
-	}
-	return v.await(ctx, r, r.indexed)
+// AwaitNames is like AwaitComplete, but also returns once Index has a result.
+func (v *Virtual) AwaitNames(ctx context.Context, folder localfs.Identity, name string) (index FolderIndex, err error) {
+	err = v.await(ctx, v.listing.request(folder), func() bool {
+		index = v.Index(folder, "", name)
+		return index != nil
+	})
+	return index, err
 }
 
 // AwaitEntry waits until the mount may change one name in a folder: until the folder is complete, or its index lacks that name.
 // The engine creates the entry before the rest of the folder.
 func (v *Virtual) AwaitEntry(ctx context.Context, folder localfs.Identity, name string) error {
-	if err := v.AwaitNames(ctx, folder); err != nil {
-		return err
-	}
 	r := v.listing.request(folder)
-	if created := v.listing.want(r, name); created != nil {
-		return v.await(ctx, r, created)
-	}
-	return nil
+	return v.await(ctx, r, func() bool {
+		index := v.Index(folder, "", name)
+		_, isIndexed := index[name]
+		if isIndexed && v.listing.want(r, name) {
+			lifecycle.Wake(v.control.Load().queued)
+		}
+		return index != nil && !isIndexed
+	})
 }
 
-// await waits until a requested folder is complete, or until sufficient is closed.
-func (v *Virtual) await(ctx context.Context, r *folderRequest, sufficient <-chan struct{}) error {
+// await waits until a requested folder is complete, or until isSufficient returns true.
+func (v *Virtual) await(ctx context.Context, r *folderRequest, isSufficient func() bool) error {
 	control := v.control.Load()
-	for !v.IsComplete(r.folder) {
+	lifecycle.Wake(control.queued) // wakes the engine
+	for {
+		served := v.listing.nextServed()
+		if v.IsComplete(r.folder) || isSufficient() {
+			return nil
+		}
 		if reason := control.downReason.Load(); reason != nil {
 			return errors.New(*reason)
 		}
-		lifecycle.Wake(control.queued) // wakes the engine
 		select {
-		case <-sufficient:
-			return nil
+		case <-served:
 		case <-r.done:
 			return r.err
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(engineCheckInterval):
+			lifecycle.Wake(control.queued)
 		}
 	}
-	return nil
 }
 
 // finishFirstListing declares all folders complete.
@@ -167,8 +186,5 @@ func (v *Virtual) finishFirstListing() {
 	for _, r := range v.listing.openRequests() {
 		v.listing.respond(r, nil)
 	}
-	v.listing.mu.Lock()
-	v.listing.indexes = nil
-	v.listing.mu.Unlock()
 	_ = os.RemoveAll(v.completeDir()) // leftover markers are never read
 }

@@ -5,20 +5,17 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
+
+	"github.com/fxamacker/cbor/v2"
+	"go.etcd.io/bbolt"
 
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/client/placeholder"
 )
 
-// minIndexSize is the number of missing entries from which a folder gets an index. Creating fewer takes only a few
-// hundredths of a second, and a complete folder can also be changed offline.
-const minIndexSize = 100
-
-// A FolderIndex holds the entries that an incomplete folder is about to receive, sorted by name. It is taken from the
-// saved state, and is never modified. Some of its entries may have been created since. The mount may change any name that
-// the folder's current index lacks.
-type FolderIndex []IndexEntry
+// A FolderIndex holds the entries that an incomplete folder is about to receive, by name. It is taken from the saved
+// state, so some of them may have been created since. The mount may change any name that the folder's current index lacks.
+type FolderIndex map[string]IndexEntry
 
 // An IndexEntry describes a file or folder as the engine will create it.
 type IndexEntry struct {
@@ -27,119 +24,119 @@ type IndexEntry struct {
 	Mode     fs.FileMode
 	Size     int64
 	Modified int64               // Unix nanoseconds
-	Version  placeholder.Version // of a file
+	Version  placeholder.Version // of a folder, only File is set
 }
 
-// Find returns the entry with a name.
-func (index FolderIndex) Find(name string) (IndexEntry, bool) {
-	i, found := slices.BinarySearchFunc(index, name, func(entry IndexEntry, name string) int {
-		return strings.Compare(entry.Name, name)
-	})
-	if !found {
-		return IndexEntry{}, false
-	}
-	return index[i], true
-}
-
-// Index returns a folder's index. It returns nil if the folder is complete, or if its names are not known yet.
-func (v *Virtual) Index(folder localfs.Identity) FolderIndex {
-	if !v.inFirstListing() {
+// Index returns a folder's index, limited to one name if that is set. It returns nil if the folder is complete, or if its
+// names are not known yet. A folder that has not been created needs its driveID. Index does not wait for the engine, and
+// also works while none is running.
+func (v *Virtual) Index(folder localfs.Identity, driveID, name string) (index FolderIndex) {
+	if v.IsComplete(folder) {
 		return nil
 	}
-	v.listing.mu.Lock()
-	defer v.listing.mu.Unlock()
-	return v.listing.indexes[folder]
+	_ = v.folder.db.View(func(tx *bbolt.Tx) error { // fails only if the sync has ended
+		s := &state{db: v.folder.db, tx: tx}
+		for _, i := range []int{metaBucket, itemBucket, remoteNames, inodes, driveIDs} {
+			if s.bucket[i] = tx.Bucket([]byte{byte(i)}); s.bucket[i] == nil {
+				return nil
+			}
+		}
+		index = v.readIndex(s, folder, driveID, name)
+		return nil
+	})
+	return index
 }
 
-// publishIndex lets the mount show a folder's missing entries before they are created. The state must be saved, so
-// that the same names can be shown after a crash.
-func (e *engine) publishIndex(r *folderRequest, missing []itemID) {
-	if len(missing) == 0 || len(missing) < minIndexSize && e.isOnline() {
-		return
-	}
-	index := make(FolderIndex, len(missing))
-	for i, id := range missing {
-		index[i] = e.indexEntry(e.Get(id))
-	}
-	slices.SortFunc(index, func(a, b IndexEntry) int { return strings.Compare(a.Name, b.Name) })
-	index = slices.CompactFunc(index, func(a, b IndexEntry) bool { return a.Name == b.Name })
-
-	listing := &e.Virtual.listing
-	listing.mu.Lock()
-	defer listing.mu.Unlock()
-	if listing.indexes == nil {
-		listing.indexes = map[localfs.Identity]FolderIndex{}
-	}
-	listing.indexes[r.folder] = index
-	select {
-	case <-r.indexed:
-	default:
-		close(r.indexed)
-	}
+// IndexVersion changes whenever an index may have changed.
+func (v *Virtual) IndexVersion() (version int) {
+	_ = v.folder.db.View(func(tx *bbolt.Tx) error {
+		version = tx.ID()
+		return nil
+	})
+	return version
 }
 
-// want returns a channel that is closed when a name has left its folder's index, or nil if the index lacks it already.
-func (l *firstListing) want(r *folderRequest, name string) <-chan struct{} {
+func (v *Virtual) readIndex(s *state, identity localfs.Identity, driveID, name string) FolderIndex {
+	var saved struct {
+		Format    int
+		Unmatched bool
+	}
+	if cbor.Unmarshal(s.bucket[metaBucket].Get([]byte("meta")), &saved) != nil || saved.Format != stateFormat || saved.Unmatched {
+		return nil
+	}
+	folder := s.byIdentity(identity)
+	if folder.ID == 0 {
+		folder = s.byDriveID(driveID)
+		if folder.Drive.Shared { // the mount needs its identity to find out whether it is read-only
+			return nil
+		}
+	}
+	if !folder.Has(remote) || folder.Drive.Unlisted {
+		return nil
+	}
+
+	index := FolderIndex{}
+	for _, id := range s.Children(remote, folder.ID, name) {
+		if item := s.Get(id); isUncreated(item) {
+			index[item.On[remote].Name] = indexEntry(item, v.folder.Umask)
+		}
+	}
+	if s.err != nil {
+		return nil
+	}
+	return index
+}
+
+// want makes the engine create an entry before the rest of its folder. It reports whether the name is new.
+func (l *firstListing) want(r *folderRequest, name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, isIndexed := l.indexes[r.folder].Find(name); !isIndexed {
-		return nil
+	if _, known := r.wanted[name]; known {
+		return false
 	}
-	if r.wanted[name] == nil {
-		r.wanted[name] = make(chan struct{})
-		r.wantsMore.Store(true)
-	}
-	return r.wanted[name]
+	r.wanted[name] = true
+	r.wantsMore.Store(true)
+	return true
 }
 
 func (l *firstListing) wantedNames(r *folderRequest) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Collect(maps.Keys(r.wanted))
+	return slices.DeleteFunc(slices.Collect(maps.Keys(r.wanted)), func(name string) bool { return !r.wanted[name] })
 }
 
-// unindex replaces a folder's index with one that lacks some wanted names.
-func (l *firstListing) unindex(r *folderRequest, names []string) {
+func (l *firstListing) unwant(r *folderRequest, name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if index := l.indexes[r.folder]; index != nil {
-		l.indexes[r.folder] = slices.DeleteFunc(slices.Clone(index), func(e IndexEntry) bool { return slices.Contains(names, e.Name) })
-	}
-	for _, name := range names {
-		close(r.wanted[name])
-		delete(r.wanted, name)
-	}
+	r.wanted[name] = false
 }
 
 // addWantedEntries starts to create the entries that programs are waiting for, and hands over those that exist.
 func (e *engine) addWantedEntries(ctx context.Context, r *folderRequest, folder itemID) error {
-	var created []string
+	created := false
 	for _, name := range e.Virtual.listing.wantedNames(r) {
 		entries := e.Children(remote, folder, name)
 		if i := slices.IndexFunc(entries, e.isMissing); i >= 0 {
 			e.addEntry(ctx, entries[i])
 		} else {
-			created = append(created, name)
+			e.Virtual.listing.unwant(r, name)
+			created = true
 		}
 	}
-	if len(created) == 0 {
+	if !created {
 		return nil
 	}
-	// Save first. After a crash, a change to an entry that the state lacks would look like a conflict.
-	if err := e.saveIfChanged(); err != nil {
-		return err
-	}
-	e.Virtual.listing.unindex(r, created)
-	return nil
+	return e.saveIfChanged() // removes them from the index
 }
 
-func (e *engine) indexEntry(item syncItem) IndexEntry {
+func indexEntry(item syncItem, umask fs.FileMode) IndexEntry {
 	entry := IndexEntry{ID: uint64(item.ID), Name: item.On[remote].Name, Modified: item.Drive.Modified}
 	if item.Folder {
-		entry.Mode = fs.ModeDir | 0o777&^e.Umask
+		entry.Mode = fs.ModeDir | 0o777&^umask
+		entry.Version.File = item.Drive.ID
 		return entry
 	}
-	entry.Mode = withExecutable(0o666&^e.Umask, item.Drive.Executable)
+	entry.Mode = withExecutable(0o666&^umask, item.Drive.Executable)
 	entry.Size = item.On[remote].Size
 	entry.Version = remoteVersion(item)
 	return entry

@@ -74,7 +74,7 @@ func Run(ctx context.Context, c Config) error {
 	defer f.control.close()
 
 	if c.Virtual != nil {
-		c.Virtual.dir = c.Dir
+		c.Virtual.folder = f
 		c.Virtual.control.Store(f.control)
 		if s, _ := readSettings(c.Dir); len(s.KeepOffline) > 0 { // until the engine knows the paths, any file may be among them
 			c.Virtual.offlinePaths.Store(&[]string{"."})

@@ -1,13 +1,21 @@
 package foldersync
 
 import (
+	"cmp"
 	"context"
+	"net/http"
+	"slices"
 	"sync"
 
+	"github.com/valise-mail/valise/internal/client/driveapi"
+	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
 	"github.com/valise-mail/valise/node/api"
 )
 
-// This file lists folders one page at a time, so that a large folder does not delay a mount's request for another.
+// This file lists folders one batch at a time, so that a large tree does not delay a mount's request for a folder.
+
+// maxBatchLists is the number of folders in one batch of lookups. The server adds their subfolders.
+const maxBatchLists = 1000
 
 // readAllChanges reads the change feed to its end.
 func (f *feed) readAllChanges(ctx context.Context) error {
@@ -20,49 +28,85 @@ func (f *feed) readAllChanges(ctx context.Context) error {
 	return f.err
 }
 
-// listNextPages fetches the next page of each folder concurrently. A folder stays unlisted until its last page.
-func (f *feed) listNextPages(ctx context.Context, folders []itemID) error {
+// listNextPages fetches one batch of listings, in which the requested folders come first. A folder stays unlisted until
+// its last page.
+func (f *feed) listNextPages(ctx context.Context, requested, others []itemID) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	starts := make([]string, len(folders))
-	pages := make([]api.Listing, len(folders))
-	errs := make([]error, len(folders))
-	var wg sync.WaitGroup
-	for i, folder := range folders {
-		driveID := f.Get(folder).Drive.ID
-		starts[i] = f.nextPage[folder]
-		wg.Go(func() { pages[i], errs[i] = f.client.Lookup(ctx, driveID, "", starts[i]) })
+	starts := map[itemID]string{}
+	var lookups []api.Lookup
+	for _, folder := range slices.Concat(requested, others) {
+		starts[folder] = f.nextPage[folder]
+		// The root is listed on its own, so that it can be shown at once.
+		lookups = append(lookups, api.Lookup{In: f.Get(folder).Drive.ID, After: starts[folder], Recursive: folder != reconcile.Root})
 	}
-	f.await(ctx, wg.Wait)
 
-	for i, folder := range folders {
-		f.aheadOfCursor = true // also after an error, because the folder may be gone
-		if errs[i] != nil {
-			return errs[i]
+	var pages api.Listings
+	f.await(ctx, func() {
+		request := driveapi.Request{Method: http.MethodPost, Path: "batch/lookup"}
+		err = f.client.Call(ctx, request, api.LookupBatch{Lookups: lookups, Fresh: true}, &pages)
+		// The previous release has no batches. For a missing folder, its own request returns the error.
+		if err != nil || len(pages.Results) == 0 || pages.Results[0].Listing == nil {
+			pages.Results, err = f.lookUpEach(ctx, lookups[:min(cmp.Or(len(requested), len(others)), maxConcurrentLists)])
 		}
-		if f.nextPage[folder] == starts[i] { // otherwise its listing was reset meanwhile
-			f.applyPage(folder, pages[i])
+	})
+	f.aheadOfCursor = true // also after an error, because a folder may be gone
+
+	var continued []itemID
+	for _, page := range pages.Results {
+		if page.Listing == nil {
+			continue
 		}
+		folder := f.byDriveID(page.Listing.Entry.ID)
+		if !folder.Has(remote) || !folder.Drive.Unlisted || f.nextPage[folder.ID] != starts[folder.ID] {
+			continue // it is ignored or known, or its listing was reset meanwhile
+		}
+		f.applyPage(folder.ID, *page.Listing)
+		switch {
+		case page.Listing.Next != "":
+		case starts[folder.ID] != "":
+			continued = append(continued, folder.ID)
+		default:
+			f.markListed(folder.ID)
+		}
+		f.checkpoint()
 	}
-	return nil
+	// These lack the names that have moved to an earlier page, so they must not be saved before the feed is read.
+	for _, folder := range continued {
+		f.markListed(folder)
+	}
+	return err
+}
+
+// lookUpEach answers lookups with concurrent requests. It returns the first error along with the other results.
+func (f *feed) lookUpEach(ctx context.Context, lookups []api.Lookup) ([]api.LookupResult, error) {
+	results := make([]api.LookupResult, len(lookups))
+	errs := make([]error, len(lookups))
+	var wg sync.WaitGroup
+	for i, lookup := range lookups {
+		wg.Go(func() {
+			var page api.Listing
+			if page, errs[i] = f.client.Lookup(ctx, lookup.In, "", lookup.After); errs[i] == nil {
+				results[i].Listing = &page
+			}
+		})
+	}
+	wg.Wait()
+	return results, cmp.Or(errs...)
 }
 
 // applyPage adds the entries of a folder's next page to the remote tree.
 func (f *feed) applyPage(folder itemID, page api.Listing) {
-	if item := f.Get(folder); !item.Has(remote) {
-		return
-	}
 	if f.nextPage[folder] == "" {
 		f.change(folder, func(item *syncItem) { item.Drive.HasIgnored = false })
 	}
 	for _, entry := range page.Entries {
 		f.applyEntry(entry, false /* isChange */)
 	}
-
 	f.nextPage[folder] = page.Next
-	if page.Next == "" {
-		delete(f.nextPage, folder)
-		f.change(folder, func(item *syncItem) { item.Drive.Unlisted = false })
-	}
-	f.checkpoint()
+}
+
+func (f *feed) markListed(folder itemID) {
+	delete(f.nextPage, folder)
+	f.change(folder, func(item *syncItem) { item.Drive.Unlisted = false })
 }

@@ -64,23 +64,31 @@ func (e *engine) listIncrementally(ctx context.Context) error {
 		return e.save()
 	}
 
-	if err := e.feed.listNextPages(ctx, e.foldersToList()); err != nil {
+	requested, others := e.foldersToList()
+	if len(requested)+len(others) == 0 {
+		return nil
+	}
+	if err := e.feed.listNextPages(ctx, requested, others); err != nil {
 		return err
 	}
-	return e.feed.readAllChanges(ctx)
+	if err := e.feed.readAllChanges(ctx); err != nil {
+		return err
+	}
+	return e.saveIfChanged() // the listed folders now have indexes
 }
 
-// foldersToList returns the requested folders that are unlisted. It returns others only if that delays no request.
-func (e *engine) foldersToList() (folders []itemID) {
+// foldersToList returns unlisted folders. It returns none while the engine is only needed to create requested entries.
+func (e *engine) foldersToList() (requested, others []itemID) {
 	for r := range e.onDemand.requested {
 		if folder := e.byIdentity(r.folder); folder.Has(remote) && folder.Drive.Unlisted {
-			folders = append(folders, folder.ID)
+			requested = append(requested, folder.ID)
 		}
 	}
-	if len(folders) == 0 && !e.onDemand.busy {
-		return e.list(unlisted, 0, maxConcurrentLists)
+	if len(requested) == 0 && e.onDemand.busy {
+		return nil, nil
 	}
-	return folders[:min(len(folders), maxConcurrentLists)]
+	others = e.list(unlisted, 0, maxBatchLists)
+	return requested, slices.DeleteFunc(others, func(id itemID) bool { return slices.Contains(requested, id) })
 }
 
 // serveFolderRequests works on the requested folders, and responds for those that are complete or have failed.
@@ -104,6 +112,9 @@ func (e *engine) serveFolderRequests(ctx context.Context) {
 		e.Virtual.listing.respond(r, err)
 	}
 
+	if len(e.onDemand.requested) > 0 {
+		e.Virtual.listing.notifyServed()
+	}
 	e.onDemand.progressed = e.writes != writesBefore
 	e.onDemand.busy = e.onDemand.progressed || len(e.inFlight) > 0
 }
@@ -139,7 +150,6 @@ func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete
 		if err := e.saveIfChanged(); err != nil {
 			return false, err
 		}
-		e.publishIndex(r, missing)
 	}
 	e.onDemand.requested[r] = missing
 
@@ -171,12 +181,16 @@ func (e *engine) completeLocalFolder(ctx context.Context, folder syncItem) (comp
 // isMissing reports whether an entry of the drive has yet to be created locally, or to be compared with the file that a
 // crash left at its place. An entry that waits for the user does not count.
 func (e *engine) isMissing(id itemID) bool {
-	item := e.Get(id)
-	uncompared := !item.Folder && item.Has(local) && !item.Synced.HasHash()
-	if !item.Has(remote) || item.WasSynced() && !uncompared {
+	if !isUncreated(e.Get(id)) {
 		return false
 	}
 	return !e.isOnline() || reconcile.Next(e, id).Reason == "" // while offline, the remote tree may be inconsistent
+}
+
+// isUncreated is like isMissing, but includes the entries that wait for the user.
+func isUncreated(item syncItem) bool {
+	uncompared := !item.Folder && item.Has(local) && !item.Synced.HasHash()
+	return item.Has(remote) && (!item.WasSynced() || uncompared)
 }
 
 // addEntry executes the next step for a missing entry, if the rest of the drive cannot affect that step.

@@ -202,7 +202,7 @@ func (s *state) Get(id itemID) syncItem {
 // countRead periodically releases bbolt's memory-mapped pages, so that the whole state does not become resident.
 func (s *state) countRead() {
 	s.reads++
-	if s.reads%20_000 == 0 && s.err == nil {
+	if s.reads%20_000 == 0 && s.err == nil && s.tx.Writable() {
 		localfs.ReleaseMapped(s.db.Info().Data, s.tx.Size())
 	}
 }
@@ -211,7 +211,9 @@ func (s *state) cacheItem(item syncItem) {
 	if len(s.cache) > 2*maxUnsaved {
 		clear(s.cache)
 	}
-	s.cache[item.ID] = item
+	if s.cache != nil { // nil for a short read-only transaction
+		s.cache[item.ID] = item
+	}
 }
 
 // NewID allocates an item ID.

@@ -35,7 +35,7 @@ type Virtual struct {
 	// Transfers call it concurrently.
 	CopyCached func(to io.Writer, v placeholder.Version) (bool, error)
 
-	dir          string // the backing folder
+	folder       *folder // the backing folder
 	rules        atomic.Pointer[ignore.Rules]
 	toEvict      atomic.Pointer[[]string] // not yet passed to the engine
 	control      atomic.Pointer[controlServer]
@@ -74,7 +74,7 @@ func (v *Virtual) KeepsFolderAt(relPath string) bool {
 
 // currentRules reads the ignore file, because the engine may be paused.
 func (v *Virtual) currentRules() ignore.Rules {
-	if text, _, err := readIgnoreFile(v.dir); err == nil {
+	if text, _, err := readIgnoreFile(v.folder.Dir); err == nil {
 		if current, err := ignore.Parse(text); err == nil {
 			return current
 		}

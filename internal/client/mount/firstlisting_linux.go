@@ -34,35 +34,36 @@ func (n *node) prepareChange(ctx context.Context) unix.Errno {
 
 // prepareEntryChange waits until the entry name in this folder exists, unless the drive has none.
 func (n *node) prepareEntryChange(ctx context.Context, name string) unix.Errno {
-	if errno := n.awaitBacking(ctx); errno != 0 {
-		return errno
-	}
-	if errno := n.awaitCreated(ctx, n.identity(), n.path(), name); errno != 0 {
+	if errno := n.awaitCreated(ctx, name); errno != 0 {
 		return errno
 	}
 	n.showRealTimes()
 	return 0
 }
 
-// awaitCreated waits until the sync engine has created one entry of the folder at relPath, or has found that there is none.
-func (fsys *fileSystem) awaitCreated(ctx context.Context, folder localfs.Identity, relPath, name string) unix.Errno {
-	if fsys.virtual.IsComplete(folder) {
-		return 0
+// awaitCreated waits until the sync engine has created this folder and one of its entries, or has found that there is none.
+func (n *node) awaitCreated(ctx context.Context, name string) unix.Errno {
+	if errno := n.awaitBacking(ctx); errno != 0 || n.virtual.IsComplete(n.identity()) {
+		return errno
 	}
-	return fsys.awaitEngine(ctx, relPath, func(ctx context.Context) error { return fsys.virtual.AwaitEntry(ctx, folder, name) })
+	return n.awaitEngine(ctx, n.path(), func(ctx context.Context) error { return n.virtual.AwaitEntry(ctx, n.identity(), name) })
 }
 
-// awaitNames waits until this folder's names are known. It returns their index, or nil if the folder is complete.
-func (n *node) awaitNames(ctx context.Context) (foldersync.FolderIndex, unix.Errno) {
-	if errno := n.awaitBacking(ctx); errno != 0 {
+// awaitNames waits until this folder's names are known. It returns their index, limited to one name if that is set, or nil
+// if the folder is complete.
+func (n *node) awaitNames(ctx context.Context, name string) (foldersync.FolderIndex, unix.Errno) {
+	if index := n.index(name); index != nil {
+		return index, 0
+	}
+	if errno := n.awaitBacking(ctx); errno != 0 || n.virtual.IsComplete(n.identity()) {
 		return nil, errno
 	}
-	folder := n.identity()
-	if n.virtual.IsComplete(folder) {
-		return nil, 0
-	}
-	errno := n.awaitEngine(ctx, n.path(), func(ctx context.Context) error { return n.virtual.AwaitNames(ctx, folder) })
-	return n.virtual.Index(folder), errno
+	var index foldersync.FolderIndex
+	errno := n.awaitEngine(ctx, n.path(), func(ctx context.Context) (err error) {
+		index, err = n.virtual.AwaitNames(ctx, n.identity(), name)
+		return err
+	})
+	return index, errno
 }
 
 // awaitFolder waits until a folder is complete.

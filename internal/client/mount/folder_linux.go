@@ -100,17 +100,19 @@ func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs
 		out.Mode = 0o500
 		return n.GetChild(name), 0
 	}
-	index := n.virtual.Index(n.identity())
-	if index == nil {
-		var errno unix.Errno
-		if index, errno = n.awaitNames(ctx); errno != 0 {
-			return nil, errno
-		}
+	index, errno := n.awaitNames(ctx, name)
+	if errno != 0 {
+		return nil, errno
 	}
-	if entry, ok := index.Find(name); ok {
+	if entry, ok := index[name]; ok {
 		return n.lookupIndexed(ctx, entry, out), 0
 	}
-	return n.lookupLocal(ctx, name, out)
+	mayLackBacking := n.isOnlyIndexed()
+	child, errno := n.lookupLocal(ctx, name, out)
+	if errno == unix.ESTALE && mayLackBacking {
+		errno = unix.ENOENT
+	}
+	return child, errno
 }
 
 // lookupLocal returns the inode of an entry in the backing folder, without waiting for the sync engine.

@@ -2,8 +2,9 @@ package mount
 
 import (
 	"context"
+	"maps"
 	"os"
-	"path"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,19 +16,13 @@ import (
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
-// During the first listing, a large folder is listed from the sync engine's index while its placeholders are still
-// being created. The node of an indexed entry has no backing file at first, and can only be read. It
+// During the first listing, a folder is listed from its index in the sync state until its placeholders have
+// been created. The node of an indexed entry has no backing file at first, and can only be read. It
 // adopts that file later, and keeps its inode number, because programs such as cp fail if that changes between a stat
 // and an open.
 
 // indexedInodeBase is above the inode numbers of local file systems, and below those that go-fuse assigns.
 const indexedInodeBase = 1 << 62
-
-// An indexedEntry is the origin of a node that was looked up in an index.
-type indexedEntry struct {
-	foldersync.IndexEntry
-	folder localfs.Identity
-}
 
 func fileTypeOf(entry foldersync.IndexEntry) uint32 {
 	if entry.Mode.IsDir() {
@@ -36,12 +31,12 @@ func fileTypeOf(entry foldersync.IndexEntry) uint32 {
 	return unix.S_IFREG
 }
 
-func (entry *indexedEntry) attr() fuse.Attr {
+func indexedAttr(entry *foldersync.IndexEntry) fuse.Attr {
 	attr := fuse.Attr{
 		Size:    uint64(entry.Size),
 		Blocks:  (uint64(entry.Size) + 511) / 512,
 		Blksize: blockSize,
-		Mode:    fileTypeOf(entry.IndexEntry) | uint32(entry.Mode.Perm()),
+		Mode:    fileTypeOf(*entry) | uint32(entry.Mode.Perm()),
 		Nlink:   1,
 		Owner:   processOwner,
 	}
@@ -54,31 +49,48 @@ var processOwner = fuse.Owner{Uid: uint32(os.Geteuid()), Gid: uint32(os.Getegid(
 
 // lookupIndexed returns the inode of an entry in this folder's index.
 func (n *node) lookupIndexed(ctx context.Context, entry foldersync.IndexEntry, out *fuse.EntryOut) *fs.Inode {
-	child := &node{fileSystem: n.fileSystem, indexed: &indexedEntry{IndexEntry: entry, folder: n.identity()}}
-	out.Attr = child.indexed.attr()
+	child := &node{fileSystem: n.fileSystem, indexed: &entry}
+	out.Attr = indexedAttr(&entry)
 	child.firstTimes = newFirstTimes(&out.Attr)
 	n.showAccess(n.identity(), &out.Attr)
 
 	// go-fuse returns the existing node if it has one with the same ID. The generation differs if the entry has been
-	// changed or moved since.
-	generation := uint64(entry.Modified+entry.Size) + n.identity().Inode
+	// moved since, or is a file that has been changed.
+	generation := n.StableAttr().Ino
+	if !entry.Mode.IsDir() {
+		generation += uint64(entry.Modified + entry.Size)
+	}
 	id := fs.StableAttr{Mode: fileTypeOf(entry), Ino: indexedInodeBase + entry.ID, Gen: generation}
 	return n.NewInode(ctx, child, id)
 }
 
-// isOnlyIndexed reports whether the node still stands for an entry of an index.
-func (n *node) isOnlyIndexed() bool {
-	return n.indexed != nil && n.backingID.Load() == nil && n.virtual.Index(n.indexed.folder) != nil
+// index returns this folder's index, as foldersync.Virtual.Index does.
+func (n *node) index(name string) foldersync.FolderIndex {
+	if n.indexed == nil {
+		return n.virtual.Index(n.identity(), "", name)
+	}
+	return n.virtual.Index(n.identity(), n.indexed.Version.File, name)
 }
 
-// awaitBacking waits until an indexed node has its backing file. It returns ESTALE if the entry has changed in the
-// drive meanwhile.
+// isOnlyIndexed reports whether the node still stands for an entry of an index.
+func (n *node) isOnlyIndexed() bool {
+	if n.indexed == nil || n.backingID.Load() != nil {
+		return false
+	}
+	name, parent := n.Parent()
+	return parent != nil && parent.Operations().(*node).index(name)[name].ID == n.indexed.ID
+}
+
+// awaitBacking waits until an indexed node and its ancestors have their backing files. It returns ESTALE if the entry has
+// changed in the drive meanwhile.
 func (n *node) awaitBacking(ctx context.Context) unix.Errno {
 	if n.indexed == nil {
 		return 0
 	}
-	if errno := n.awaitCreated(ctx, n.indexed.folder, path.Dir(n.path()), n.indexed.Name); errno != 0 {
-		return errno
+	if name, parent := n.Parent(); parent != nil {
+		if errno := parent.Operations().(*node).awaitCreated(ctx, name); errno != 0 {
+			return errno
+		}
 	}
 	if n.backingID.Load() != nil {
 		return 0
@@ -163,35 +175,44 @@ type indexListing struct {
 	node    *node
 	entries []fuse.DirEntry
 	next    int
+
+	index   foldersync.FolderIndex
+	version int // of the saved state, before index was read
 }
 
 // load combines the entries of the index with those of the backing folder.
 func (l *indexListing) load(ctx context.Context) unix.Errno {
-	// The index is fetched first. If it is gone, the backing folder is complete.
-	index := l.node.virtual.Index(l.node.identity())
+	// The index is read first. An entry that has left it is in the backing folder.
+	l.version = l.node.virtual.IndexVersion()
+	index, errno := l.node.awaitNames(ctx, "")
+	if errno != 0 {
+		return errno
+	}
+	l.index = index
+	l.entries = make([]fuse.DirEntry, 0, len(index))
+	for _, name := range slices.Sorted(maps.Keys(index)) {
+		l.entries = append(l.entries, fuse.DirEntry{Name: name, Mode: fileTypeOf(index[name]), Ino: indexedInodeBase + index[name].ID})
+	}
+
+	mayLackBacking := l.node.isOnlyIndexed()
 	local, errno := l.node.openListing()
+	if errno == unix.ESTALE && mayLackBacking {
+		l.entries = append(l.entries, fuse.DirEntry{Name: ".", Mode: unix.S_IFDIR}, fuse.DirEntry{Name: "..", Mode: unix.S_IFDIR})
+		return 0
+	}
 	if errno != 0 {
 		return errno
 	}
 	defer local.Releasedir(ctx, 0)
-
-	l.entries = make([]fuse.DirEntry, 0, len(index))
 	for {
 		entry, errno := local.Readdirent(ctx)
-		if errno != 0 {
+		if entry == nil || errno != 0 {
 			return errno
 		}
-		if entry == nil {
-			break
-		}
-		if _, isIndexed := index.Find(entry.Name); !isIndexed {
+		if _, isIndexed := index[entry.Name]; !isIndexed {
 			l.entries = append(l.entries, *entry)
 		}
 	}
-	for _, entry := range index {
-		l.entries = append(l.entries, fuse.DirEntry{Name: entry.Name, Mode: fileTypeOf(entry), Ino: indexedInodeBase + entry.ID})
-	}
-	return 0
 }
 
 // Readdirent returns the next entry.
@@ -214,8 +235,19 @@ func (l *indexListing) Seekdir(ctx context.Context, offset uint64) unix.Errno {
 	return 0
 }
 
+// Lookup returns the inode of a listed entry, for READDIRPLUS.
+func (l *indexListing) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, unix.Errno) {
+	if entry, ok := l.index[name]; ok && l.version == l.node.virtual.IndexVersion() {
+		return l.node.lookupIndexed(ctx, entry, out), 0
+	}
+	return l.node.Lookup(ctx, name, out)
+}
+
 // Fsyncdir flushes the backing folder.
 func (l *indexListing) Fsyncdir(ctx context.Context, flags uint32) unix.Errno {
+	if l.node.isOnlyIndexed() {
+		return 0
+	}
 	local, errno := l.node.openListing()
 	if errno != 0 {
 		return errno

@@ -25,11 +25,7 @@ type stream interface {
 
 // OpendirHandle opens the folder for listing.
 func (n *node) OpendirHandle(ctx context.Context, _ uint32) (fs.FileHandle, uint32, unix.Errno) {
-	index, errno := n.awaitNames(ctx)
-	if errno != 0 {
-		return nil, 0, errno
-	}
-	if index != nil {
+	if !n.virtual.IsComplete(n.identity()) {
 		l := &indexListing{node: n}
 		return l, 0, l.load(ctx)
 	}

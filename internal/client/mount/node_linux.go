@@ -16,6 +16,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/valise-mail/valise/internal/client/foldersync"
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/client/placeholder"
 )
@@ -31,7 +32,7 @@ type node struct {
 	fs.Inode
 	*fileSystem
 	backingID  atomic.Pointer[localfs.Identity] // nil while an indexed node has no backing file
-	indexed    *indexedEntry                    // set if the node was looked up in an index
+	indexed    *foldersync.IndexEntry           // set if the node was looked up in an index
 	firstTimes *firstTimes                      // set if it was looked up before the first listing had finished it
 
 	earlyReaders atomic.Int32 // the open indexedHandles
@@ -243,7 +244,7 @@ func statx(fd int, name string, out *fuse.Attr) (localfs.Identity, error) {
 func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) unix.Errno {
 	defer n.showAccess(n.identity(), &out.Attr)
 	if n.isOnlyIndexed() {
-		out.Attr = n.indexed.attr()
+		out.Attr = indexedAttr(n.indexed)
 		return 0
 	}
 	errno := withPinned(n.pinOpen, func(fd int) error {
@@ -252,7 +253,7 @@ func (n *node) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) un
 		return err
 	})
 	if errno == unix.ESTALE && n.earlyReaders.Load() > 0 { // they keep the version that they have opened
-		out.Attr = n.indexed.attr()
+		out.Attr = indexedAttr(n.indexed)
 		return 0
 	}
 	return errno

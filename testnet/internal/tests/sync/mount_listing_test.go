@@ -3,6 +3,8 @@
 package sync
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,8 +13,10 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -48,26 +52,47 @@ func TestMountFirstListing(t *testing.T) {
 			c.store = store
 
 			c.apply("mkdir d; mkdir d/e; mkdir empty; mkdir last; put a 1; put d/b 2; put d/c 3; put d/e/f 4; put last/z 5")
-			c.stallFirstListing(func(*http.Request) {})
+			c.stallFirstListing(nil)
 			runCase(t, c)
 		})
 	}
 }
 
-// stallFirstListing makes listings of the folder "last" fail, and gives other listings one entry on each page. It calls
-// before for each request that it forwards.
-func (c *syncClient) stallFirstListing(before func(*http.Request)) {
+// stallFirstListing makes listings of the folder "last" fail. With onPage, it also refuses batches, as the previous release
+// does, and gives listings one entry on each page. It then calls onPage for each request that it forwards.
+func (c *syncClient) stallFirstListing(onPage func(*http.Request)) {
 	lastID := c.entry("last").ID
+	errStalled := errors.New("the listing is stalled")
 	c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
-		if path.Base(r.URL.Path) == lastID {
-			return nil, errors.New("the listing is stalled")
+		isBatch := strings.HasSuffix(r.URL.Path, "/batch/lookup")
+		switch {
+		case path.Base(r.URL.Path) == lastID, isBatch && onPage != nil:
+			return nil, errStalled
+		case isBatch && !omitFromBatch(r, lastID):
+			return nil, errStalled
+		case onPage != nil:
+			if r.Method == http.MethodGet && strings.HasSuffix(path.Dir(r.URL.Path), "/drive") {
+				r.URL.RawQuery += "&limit=1"
+			}
+			onPage(r)
 		}
-		if r.Method == http.MethodGet && strings.HasSuffix(path.Dir(r.URL.Path), "/drive") {
-			r.URL.RawQuery += "&limit=1"
-		}
-		before(r)
 		return pass()
 	})
+}
+
+// omitFromBatch keeps a batch of lookups from listing a folder. It reports whether any lookups are left.
+func omitFromBatch(r *http.Request, folder string) bool {
+	var batch api.LookupBatch
+	if err := json.NewDecoder(r.Body).Decode(&batch); err != nil {
+		return false
+	}
+	batch.Lookups = slices.DeleteFunc(batch.Lookups, func(l api.Lookup) bool { return l.In == folder })
+	for i := range batch.Lookups {
+		batch.Lookups[i].Recursive = false
+	}
+	body, _ := json.Marshal(batch)
+	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	return len(batch.Lookups) > 0
 }
 
 // beforeSecondPage calls action once, when the client has received only the first entry of a folder.
@@ -96,17 +121,20 @@ func (c *syncClient) expectErrno(err error, want unix.Errno) {
 	}
 }
 
+// complete waits until the entries of folders are created. Listing them would create none.
+func (c *syncClient) complete(folders string) { c.sh("touch " + folders) }
+
 // crashWithUnsavedFolder leaves a store that has the entries of the folder d, and a state that was saved before they
 // were created.
 func (c *syncClient) crashWithUnsavedFolder() {
 	metaDir := c.store + "/files/.valise"
-	c.start().sh("ls")
+	c.start().complete(".")
 	c.waitForMessage(`"Work/d/e"`)
 	c.stop(os.Interrupt)
 	state, err := os.ReadFile(metaDir + "/state")
 	must.OK(c.t, err)
 
-	c.start().sh("ls d")
+	c.start().complete(". d")
 	c.stop(os.Kill)
 	must.OK(c.t, os.WriteFile(metaDir+"/state", state, 0o600))
 	must.OK(c.t, os.RemoveAll(metaDir+"/complete"))
@@ -115,7 +143,7 @@ func (c *syncClient) crashWithUnsavedFolder() {
 // startOfflineWithIndex mounts a store whose state has the names in the folder d, but which has none of their files.
 // The sync engine does not create them before the case calls Restore.
 func (c *syncClient) startOfflineWithIndex() {
-	c.start().sh("ls")
+	c.start().complete(".")
 	c.waitForMessage(`"Work/d/e"`)
 	c.Disconnect()
 	c.restart()
@@ -193,7 +221,7 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 		c.startOfflineWithIndex()
 		c.sh("echo 6 >d/both")
 		c.apply("put d/both 7")
-		c.stallFirstListing(func(*http.Request) {})
+		c.stallFirstListing(nil)
 		c.expectOutput("echo 8 >>d/b; mv d/c d/g; cat d/b d/g d/e/f", "2 8 3 4")
 
 		c.Restore()
@@ -262,6 +290,44 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 		}
 	},
 
+	"a tree is listed with a few requests": func(t *testing.T, c *syncClient) {
+		peer := newSyncClient(t, c.drive, "Work/empty", t.TempDir())
+		peer.sh("for i in $(seq 20); do mkdir -p $i/a/b/c/d; echo $i >$i/a/b/c/d/file; done")
+		peer.start().waitInSync()
+		peer.stop(os.Interrupt)
+
+		var lookups atomic.Int32
+		c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
+			if strings.HasSuffix(r.URL.Path, "/batch/lookup") || strings.HasSuffix(path.Dir(r.URL.Path), "/drive") {
+				lookups.Add(1)
+			}
+			return pass()
+		})
+		c.start().expectOutput("find empty | wc -l", "121")
+		if n := lookups.Load(); n > 5 {
+			t.Errorf("got %d lookups for 100 folders, want at most 5", n)
+		}
+	},
+
+	"folders are listed before they are created": func(t *testing.T, c *syncClient) {
+		c.apply("mkdir d/e/g; mkdir d/e/g/h; put d/e/g/h/i 6")
+		c.start().waitForMessage("Syncing is paused") // only "last" is left
+		c.expectOutput("cat d/e/g/h/i", "6")
+		c.Disconnect()
+		c.restart()
+		const list = "find d/e | sort; cd d/e/g/h; ls -a; cat i; test -e none || echo absent"
+		c.expectOutput(list, "d/e d/e/f d/e/g d/e/g/h d/e/g/h/i . .. i 6 absent")
+		if _, err := os.Stat(c.store + "/files/Work/d/e"); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("the backing folder has d/e (%v)", err)
+		}
+
+		c.stallFirstListing(nil)
+		c.expectOutput("cd d/e/g/h; echo 7 >>i; echo 8 >new; mv i j; cat *", "6 7 8")
+		c.Restore()
+		c.waitInSync()
+		c.expectVersion("d/e/g/h/j", 2)
+	},
+
 	"the other names arrive in the background": func(t *testing.T, c *syncClient) {
 		c.Restore()
 		c.start().waitInSync()
@@ -271,7 +337,7 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 	},
 
 	"an unlisted folder fails while offline": func(t *testing.T, c *syncClient) {
-		c.start().sh("ls d")
+		c.start().complete(". d")
 		c.Disconnect()
 		c.restart()
 
@@ -288,11 +354,11 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 	},
 
 	"an unlisted folder fails while paused": func(t *testing.T, c *syncClient) {
-		c.start().sh("ls d")
+		c.start().complete(". d")
 		c.configure(foldersync.Settings{Paused: true})
 		c.restart()
 		c.expectOutput("ls d", "b c e")
-		_, err := os.ReadDir(c.dir + "/d/e")
+		_, err := os.ReadDir(c.dir + "/last")
 		c.expectErrno(err, unix.EIO)
 	},
 
@@ -398,8 +464,11 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 	},
 
 	"a process that waits for a listing can be killed": func(t *testing.T, c *syncClient) {
-		c.start().sh("ls")
+		c.start().complete(".")
 		c.Intercept(func(r *http.Request, _ func() (*http.Response, error)) (*http.Response, error) {
+			if r.Body != nil {
+				_, _ = io.Copy(io.Discard, r.Body) // or a closed connection is not noticed
+			}
 			<-r.Context().Done()
 			return nil, r.Context().Err()
 		})
