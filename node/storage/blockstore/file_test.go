@@ -147,6 +147,28 @@ func TestSmallRangeFetchesOneChunk(t *testing.T) {
 	}
 }
 
+// Nothing is prefetched past the end of a range, but the content there can still be read.
+func TestPrefetchStopsAtReadEnd(t *testing.T) {
+	t.Parallel()
+	data := randomBytes(40_000, 1)
+	sealed, blks := sealWithChunkSize(t, data, 1000)
+	src := newMapSource(blks)
+	f := openFile(t, src, sealed)
+	end := f.chunkMap.cached[0].offsets[7] + 10
+	f.ctx = WithReadEnd(f.ctx, end)
+
+	head := make([]byte, end)
+	if _, err := io.ReadFull(f, head); err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff([]int{1, 4, 3}, src.windows()); diff != "" {
+		t.Errorf("windows (-want +got):\n%s", diff)
+	}
+	if rest, err := io.ReadAll(f); err != nil || !bytes.Equal(append(head, rest...), data) {
+		t.Errorf("read %d more bytes, %v; want the rest of the file", len(rest), err)
+	}
+}
+
 // A sequential read requests 1, 4, 16 and then 64 chunks at a time.
 func TestPrefetchWindowsGrow(t *testing.T) {
 	t.Parallel()

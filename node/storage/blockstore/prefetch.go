@@ -3,6 +3,7 @@ package blockstore
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
@@ -40,6 +41,14 @@ func (p *plainChunk) release() {
 	*p = plainChunk{}
 }
 
+type readEndKey struct{}
+
+// WithReadEnd tells the Files that are opened with the context not to read ahead past the offset end. Later content can
+// still be read.
+func WithReadEnd(ctx context.Context, end int64) context.Context {
+	return context.WithValue(ctx, readEndKey{}, end)
+}
+
 // A prefetcher serves one sequential read. Its goroutine requests windows of 1, 4, 16, 64, 64, ... chunks from the
 // Source and decrypts them. It requests the second window only when the reader needs it, so that a small range request
 // touches just one chunk. From then on it reads ahead.
@@ -49,6 +58,7 @@ type prefetcher struct {
 	wantMore     chan struct{}   // closed when the reader needs the second window
 	next         int             // index of the next chunk in chunks; owned by the reader
 	first        int             // index of the chunk at which reading started
+	last         int             // index of the last chunk to read
 	cancel       context.CancelFunc
 	wg           sync.WaitGroup
 	wantMoreOnce sync.Once
@@ -62,7 +72,13 @@ func (f *File) startPrefetch(first int) *prefetcher {
 		wantMore: make(chan struct{}),
 		next:     first,
 		first:    first,
+		last:     math.MaxInt - 1,
 		cancel:   cancel,
+	}
+	if end, _ := ctx.Value(readEndKey{}).(int64); f.pos < end && end < f.Size() {
+		if last, err := f.chunkMap.chunkAt(ctx, end-1); err == nil { // otherwise the read fails when it gets there
+			pf.last = last
+		}
 	}
 	pf.wg.Go(func() {
 		defer close(pf.chunks)
@@ -85,7 +101,7 @@ func (f *File) readAhead(ctx context.Context, pf *prefetcher) error {
 
 	start := pf.first
 	window := 1
-	for {
+	for start <= pf.last {
 		l, _, err := f.chunkMap.leafOf(ctx, start)
 		if err != nil {
 			return err
@@ -93,7 +109,7 @@ func (f *File) readAhead(ctx context.Context, pf *prefetcher) error {
 		if l == nil { // the end of the file
 			return nil
 		}
-		end := min(start+window, l.firstChunk()+len(l.links)) // a window stays within one leaf
+		end := min(start+window, pf.last+1, l.firstChunk()+len(l.links)) // a window stays within one leaf
 		if err := f.fetch(ctx, start, end, deliver); err != nil {
 			return err
 		}
@@ -106,10 +122,13 @@ func (f *File) readAhead(ctx context.Context, pf *prefetcher) error {
 		start = end
 		window = min(4*window, maxWindow)
 	}
+	return nil
 }
 
 // reaches reports whether chunk i is close enough to wait for, rather than restarting the prefetcher.
-func (pf *prefetcher) reaches(i int) bool { return i >= pf.next && i <= pf.next+prefetchDepth }
+func (pf *prefetcher) reaches(i int) bool {
+	return i >= pf.next && i <= min(pf.next+prefetchDepth, pf.last)
+}
 
 // take returns chunk i and discards earlier ones. reaches(i) must be true.
 func (pf *prefetcher) take(i int) (plainChunk, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/storage/blockstore"
 	"github.com/valise-mail/valise/node/web"
 )
 
@@ -116,7 +117,7 @@ func (s *userServer) put(w http.ResponseWriter, r *http.Request, c authtypes.Cal
 
 func (s *userServer) get(w http.ResponseWriter, r *http.Request, c authtypes.Caller) error {
 	const newest = 0
-	f, err := s.openVersion(r.Context(), c, r.PathValue("id"), newest)
+	f, err := s.openVersion(withRangeEnd(r), c, r.PathValue("id"), newest)
 	if err != nil {
 		return err
 	}
@@ -126,6 +127,15 @@ func (s *userServer) get(w http.ResponseWriter, r *http.Request, c authtypes.Cal
 	}
 	sendFile(w, r, f)
 	return nil
+}
+
+// withRangeEnd returns a context that keeps the store from decrypting past the first range of a request.
+func withRangeEnd(r *http.Request) context.Context {
+	var first, last int64
+	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &first, &last); err != nil {
+		return r.Context()
+	}
+	return blockstore.WithReadEnd(r.Context(), last+1)
 }
 
 // sendFile serves uploaded content with headers that stop a browser from executing it.

@@ -345,7 +345,7 @@ func (s *userServer) downloadVersion(w http.ResponseWriter, r *http.Request, c a
 	if err != nil {
 		return err
 	}
-	f, err := s.openVersion(r.Context(), c, r.PathValue("id"), n)
+	f, err := s.openVersion(withRangeEnd(r), c, r.PathValue("id"), n)
 	if err != nil {
 		return err
 	}
