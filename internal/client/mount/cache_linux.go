@@ -13,7 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/valise-mail/valise/internal/base/backoff"
+	"github.com/valise-mail/valise/internal/base/bufpool"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -59,6 +62,7 @@ type pieceKey struct {
 
 // A piece can be read while it is being downloaded. Its fields are guarded by the cache's mutex.
 type piece struct {
+	users   int    // the readers, and the cache itself until it drops the piece; the last returns data to the pool
 	data    []byte // received so far
 	err     error
 	updated chan struct{} // closed and replaced when data or err changes
@@ -121,6 +125,7 @@ func (c *cache) readFromPiece(
 ) (int, error) {
 	index := offset / pieceSize
 	p := c.get(v, index)
+	defer c.release(p)
 	prefetchFrom, prefetchEnd := ahead.next(index)
 	c.prefetch(v, prefetchFrom, prefetchEnd)
 
@@ -133,15 +138,29 @@ func (c *cache) readFromPiece(
 	return copy(dest, data[start:end]), nil
 }
 
-// claim returns a piece, and reports whether it is new, in which case the caller must load it.
+// claim returns a piece, and reports whether it is new, in which case the caller must load it. The caller must release it.
 func (c *cache) claim(key pieceKey) (*piece, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p := c.pieces[key]; p != nil {
+		p.users++
 		return p, false
 	}
-	c.pieces[key] = &piece{updated: make(chan struct{})}
+	c.pieces[key] = &piece{users: 2, updated: make(chan struct{})}
 	return c.pieces[key], true
+}
+
+func (c *cache) release(p *piece) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.release()
+}
+
+func (p *piece) release() {
+	p.users--
+	if p.users == 0 {
+		bufpool.Put(p.data)
+	}
 }
 
 // get returns a piece from memory or disk, or starts downloading it.
@@ -199,6 +218,7 @@ func (c *cache) claimRun(v placeholder.Version, first, end int64) (run []*piece)
 			break
 		}
 		p, claimed := c.claim(key)
+		c.release(p)
 		if !claimed {
 			break
 		}
@@ -243,6 +263,7 @@ func (c *cache) markComplete(key pieceKey) {
 	defer c.mu.Unlock()
 	c.complete = append(c.complete, key)
 	if len(c.complete) > maxPiecesInMemory {
+		c.pieces[c.complete[0]].release()
 		delete(c.pieces, c.complete[0])
 		c.complete = c.complete[1:]
 	}
@@ -258,12 +279,20 @@ func (c *cache) fetch(v placeholder.Version, first int64, run []*piece) {
 	}
 	defer body.Close()
 
+	var stores sync.WaitGroup
+	defer stores.Wait()
 	for i, p := range run {
-		index := first + int64(i)
-		if err := c.receive(body, pieceKey{v.CID, index}, p, int(pieceLength(v, index))); err != nil {
-			c.failRun(v, index, run[i:], err)
+		key := pieceKey{v.CID, first + int64(i)}
+		data, err := c.receive(body, p, int(pieceLength(v, key.index)))
+		if err != nil {
+			c.failRun(v, key.index, run[i:], err)
 			return
 		}
+		stores.Go(func() {
+			c.store(key, data) // before publishing, so that a file that was read is available offline
+			c.publish(p, data, nil)
+			c.markComplete(key)
+		})
 	}
 }
 
@@ -303,14 +332,14 @@ func (c *cache) open(v placeholder.Version, from, end int64) (io.ReadCloser, err
 }
 
 // receive reads one piece from body. It publishes the data in steps that grow from 16 to 256 KiB, so that a reader gets
-// the first bytes early.
-func (c *cache) receive(body io.Reader, key pieceKey, p *piece, length int) error {
-	data := make([]byte, length, length+crc32.Size)
+// the first bytes early. The caller publishes the last step.
+func (c *cache) receive(body io.Reader, p *piece, length int) ([]byte, error) {
+	data := bufpool.Get(length + crc32.Size)[:length]
 	for done := 0; done < length; {
 		step := min(max(done, 16<<10), 256<<10)
 		n, err := io.ReadFull(body, data[done:min(done+step, length)])
 		if err != nil {
-			return fmt.Errorf("download interrupted: %w", err)
+			return nil, fmt.Errorf("download interrupted: %w", err)
 		}
 		done += n
 		if done < length {
@@ -318,10 +347,7 @@ func (c *cache) receive(body io.Reader, key pieceKey, p *piece, length int) erro
 		}
 	}
 
-	c.store(key, data) // before publishing, so that a file that was read is available offline
-	c.publish(p, data, nil)
-	c.markComplete(key)
-	return nil
+	return data, nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -339,9 +365,26 @@ func (c *cache) store(key pieceKey, data []byte) {
 		return
 	}
 	withChecksum := binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
-	if err := os.WriteFile(file, withChecksum, 0o600); err != nil {
+	if err := writePiece(file, withChecksum); err != nil {
 		_ = os.Remove(file)
 	}
+}
+
+// writePiece writes a full piece past the page cache, where the kernel already has the same data for the mounted file.
+// That is optional: if the file system refuses it, the data is written as usual.
+func writePiece(name string, data []byte) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if len(data) > pieceSize {
+		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT)
+		n, _ := f.Write(data[:pieceSize])
+		data = data[n:]
+		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETFL, 0)
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Close())
 }
 
 // load reads a piece from disk. It returns nil if the piece is missing or corrupt.
