@@ -25,13 +25,15 @@ import (
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
+const logInScript = `mkdir valise
+	printf '{"site": "%s", "token": "%s"}' $SITE $TOKEN >valise/login.json
+`
+
 // mountScripts holds, for each tool, a shell script that mounts the server's files at ./disk with a cache in ./store.
 var mountScripts = map[string]string{
-	"valise": `mkdir valise
-		printf '{"site": "%s", "token": "%s"}' $SITE $TOKEN >valise/login.json
-		exec "$VALISE" mount --store store disk`,
+	"valise": logInScript + `exec "$VALISE" mount --store store disk`,
 	"rclone": `exec rclone mount --vfs-cache-mode full --vfs-write-back 100ms --transfers 32 \
-		--cache-dir store --config none --webdav-url $SITE/dav/ --webdav-vendor owncloud \
+		--cache-dir store --config none --webdav-url $SITE/dav/ --webdav-vendor owncloud --webdav-pacer-min-sleep 0 \
 		--webdav-user you@example.org --webdav-pass "$(rclone obscure $TOKEN)" :webdav: disk`,
 }
 
@@ -56,10 +58,15 @@ func BenchmarkMount(b *testing.B) {
 		must.OK(b, err)
 	}
 
+	treeDrive := cluster.DriveClient(b, ctx, cluster.AddUser(b, ctx, "tree@example.org"))
+	uploadTree(b, cluster.Binary, treeDrive)
+
 	times := map[string][]time.Duration{}
 	for b.Loop() {
 		for tool, script := range mountScripts {
-			for step, elapsed := range measureMount(b, cluster.Binary, drive, script) {
+			steps := measureMount(b, cluster.Binary, drive, tool)
+			steps["first-find-50000"] = measureFirstFind(b, scriptCommand(b, cluster.Binary, treeDrive, script))
+			for step, elapsed := range steps {
 				label := step + "-" + tool
 				times[label] = append(times[label], elapsed)
 			}
@@ -73,8 +80,47 @@ func BenchmarkMount(b *testing.B) {
 	}
 }
 
-// measureMount mounts the drive with script, reads and writes files, and returns the time that each step took.
-func measureMount(b *testing.B, binary string, drive *driveapi.Client, script string) map[string]time.Duration {
+// scriptCommand returns a command that runs a script in a new home folder, which has an empty folder named "disk".
+func scriptCommand(b *testing.B, binary string, drive *driveapi.Client, script string) *exec.Cmd {
+	cmd := exec.CommandContext(b.Context(), "sh", "-ec", script)
+	cmd.Dir = b.TempDir()
+	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+cmd.Dir, "SITE="+drive.Site, "TOKEN="+drive.Token, "VALISE="+binary)
+	must.OK(b, os.Mkdir(cmd.Dir+"/disk", 0o700))
+	b.Cleanup(func() { _ = unix.Unmount(cmd.Dir+"/disk", unix.MNT_DETACH) })
+	return cmd
+}
+
+const treeFiles = 50_000
+
+// uploadTree fills the folder "tree" with small files, 20 to a folder at a depth of three.
+func uploadTree(b *testing.B, binary string, drive *driveapi.Client) {
+	cmd := scriptCommand(b, binary, drive, logInScript+`"$VALISE" cp -r tree drive:; rm -r tree`)
+	for i := range treeFiles {
+		dir := fmt.Sprintf("%s/tree/area%d/topic%d/case%d", cmd.Dir, i/2000, i/200%10, i/20%10)
+		must.OK(b, os.MkdirAll(dir, 0o700))
+		must.OK(b, os.WriteFile(fmt.Sprint(dir, "/file", i), clustertest.RandomBytes(100), 0o600))
+	}
+	must.Value[string](b)(proctest.Output(cmd))
+}
+
+// measureFirstFind starts a mount, and returns how long "find" then takes for the folder "tree".
+func measureFirstFind(b *testing.B, mount *exec.Cmd) time.Duration {
+	syscall.Sync()
+	must.OK(b, mount.Start())
+	waitUntilExists(mount.Dir + "/disk/tree")
+	start := time.Now()
+	out, err := proctest.Output(exec.Command("find", mount.Dir+"/disk/tree", "-type", "f"))
+	elapsed := time.Since(start)
+	if n := strings.Count(out, "/file"); err != nil || n != treeFiles {
+		b.Fatalf("found %d files, %v; want %d", n, err, treeFiles)
+	}
+	must.OK(b, mount.Process.Signal(os.Interrupt))
+	_ = mount.Wait() // rclone exits with an error when interrupted
+	return elapsed
+}
+
+// measureMount mounts the drive with a tool, reads and writes files, and returns the time that each step took.
+func measureMount(b *testing.B, binary string, drive *driveapi.Client, tool string) map[string]time.Duration {
 	ctx := b.Context()
 	times := map[string]time.Duration{}
 	timed := func(step string, action func()) {
@@ -83,12 +129,9 @@ func measureMount(b *testing.B, binary string, drive *driveapi.Client, script st
 		times[step] = time.Since(start)
 	}
 
-	home := b.TempDir()
+	cmd := scriptCommand(b, binary, drive, mountScripts[tool])
+	home := cmd.Dir
 	disk := home + "/disk/"
-	cmd := exec.CommandContext(ctx, "sh", "-ec", "mkdir disk; "+script)
-	cmd.Dir = home
-	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+home, "SITE="+drive.Site, "TOKEN="+drive.Token, "VALISE="+binary)
-	b.Cleanup(func() { _ = unix.Unmount(disk, unix.MNT_DETACH) })
 	syscall.Sync()
 
 	// The steps that start with "until" are measured from the start of the process.
@@ -111,6 +154,10 @@ func measureMount(b *testing.B, binary string, drive *driveapi.Client, script st
 	must.OK(b, os.Remove(disk+"many/.~lock.Invoice 9998#"))
 	time.Sleep(time.Second) // both tools let the kernel cache attributes for this long
 	timed("list", func() { listLong(b, disk+"many", "Invoice", 10_000) })
+	if tool == "valise" { // its placeholders must not compete with the next step
+		waitUntilExists(home + "/store/listed")
+	}
+	syscall.Sync()
 	timed("1GiB", func() { readFirstBytes(b, disk+"large", 1<<30) })
 
 	// Measure how long 1,000 files take to write, and how long until they are all uploaded.
