@@ -34,7 +34,7 @@ func (v *Virtual) Index(folder localfs.Identity, driveID, name string) (index Fo
 	if v.IsComplete(folder) {
 		return nil
 	}
-	_ = v.folder.db.View(func(tx *bbolt.Tx) error { // fails only if the sync has ended
+	err := v.folder.db.View(func(tx *bbolt.Tx) error {
 		s := &state{db: v.folder.db, tx: tx}
 		for _, i := range []int{metaBucket, itemBucket, remoteNames, inodes, driveIDs} {
 			if s.bucket[i] = tx.Bucket([]byte{byte(i)}); s.bucket[i] == nil {
@@ -42,18 +42,22 @@ func (v *Virtual) Index(folder localfs.Identity, driveID, name string) (index Fo
 			}
 		}
 		index = v.readIndex(s, folder, driveID, name)
-		return nil
+		return s.err
 	})
+	if err != nil { // the caller waits for the engine, which reports the cause
+		return nil
+	}
 	return index
 }
 
 // IndexVersion changes whenever an index may have changed.
-func (v *Virtual) IndexVersion() (version int) {
-	_ = v.folder.db.View(func(tx *bbolt.Tx) error {
-		version = tx.ID()
-		return nil
-	})
-	return version
+func (v *Virtual) IndexVersion() int {
+	tx, err := v.folder.db.Begin(false /* writable */)
+	if err != nil { // the sync has ended
+		return -1
+	}
+	defer tx.Rollback()
+	return tx.ID()
 }
 
 func (v *Virtual) readIndex(s *state, identity localfs.Identity, driveID, name string) FolderIndex {
@@ -80,9 +84,6 @@ func (v *Virtual) readIndex(s *state, identity localfs.Identity, driveID, name s
 		if item := s.Get(id); isUncreated(item) {
 			index[item.On[remote].Name] = indexEntry(item, v.folder.Umask)
 		}
-	}
-	if s.err != nil {
-		return nil
 	}
 	return index
 }
