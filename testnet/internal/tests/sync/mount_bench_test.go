@@ -34,7 +34,7 @@ var mountScripts = map[string]string{
 	"valise": logInScript + `exec "$VALISE" mount --store store disk`,
 	"rclone": `exec rclone mount --vfs-cache-mode full --vfs-write-back 100ms --transfers 32 \
 		--cache-dir store --config none --webdav-url $SITE/dav/ --webdav-vendor owncloud --webdav-pacer-min-sleep 0 \
-		--webdav-user you@example.org --webdav-pass "$(rclone obscure $TOKEN)" :webdav: disk`,
+		--webdav-bearer-token $TOKEN :webdav: disk`,
 }
 
 // BenchmarkMount compares "valise mount" with a caching "rclone mount" of the same node. Each iteration mounts with an
