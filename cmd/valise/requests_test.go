@@ -40,6 +40,7 @@ var countedCommands = []string{
 	"cp drive:Inbox/#.txt drive:Copies",
 	"cp drive:Inbox/#.txt drive:Copies",
 	"cp -r drive:tree drive:Sorted",
+	"cp -r drive:tree/# drive:Copies",
 	"cp -r drive:tree downloaded",
 	"cp drive:tree/*/sub/*.txt downloaded",
 	"ls",
@@ -55,8 +56,10 @@ var countedCommands = []string{
 	"unlock Inbox/1.txt",
 	"request drive:Inbox",
 	"link drive:tree",
+	"cp -r more/tree drive:", // into linked folders; up to 20 overwritten files would each add a preview
 	"edit-link --expires 7d LINK",
 	"send --to bob@example.net --subject Files --text Hello drive:Inbox/#.txt",
+	"send --to bob@example.net --subject Folders --text Hello drive:New/#",
 	"sent bob@example.net",
 	"mv Copies/#.txt Team1",
 	"mv synced/#.txt drive:Sorted",
@@ -69,6 +72,7 @@ var countedCommands = []string{
 	"trash restore #.txt",
 	"rm tree/#",
 	"rewind --at NOW tree",
+	"trash empty --yes Team#",
 	"trash empty --yes",
 	"sync tree Uploaded",
 	"sync downloaded/tree Uploaded", // adopts a copy
@@ -132,7 +136,7 @@ func TestCommandsWorkWithoutTheBatchesThatThePreviousReleaseLacks(t *testing.T) 
 	want := user.output
 
 	user.isOldServer.Store(true)
-	for _, line := range []string{"cp -r tree/# drive:tree", "cp -r drive:tree downloaded", "trash", "ls -r"} {
+	for _, line := range []string{"cp -r tree/# drive:tree", "cp -r drive:tree downloaded", "trash", "trash empty --yes Team#", "ls -r"} {
 		user.run(line)
 	}
 	if user.output != want {
@@ -154,11 +158,11 @@ type countedUser struct {
 var (
 	// The number of these requests depends on timing, because a file joins a batch only while other requests are running.
 	transferRequest = regexp.MustCompile(`^(POST .*/(upload|download|chunks)|PUT .*/drive/[^/]+|GET .*/files/[^/]+/versions/\d+)$`)
-	newRoute        = regexp.MustCompile(`/batch/(lookup|chunks)$`)
+	newRoute        = regexp.MustCompile(`/batch/(lookup|chunks|actions)$`)
 )
 
-// newCountedUser logs in, and changes to a directory with the files tree/#/sub/#.txt and flat/#.txt, and with the synced folder
-// "synced" for Inbox. The drive has the shared folders Team#, and 3 links for each number.
+// newCountedUser logs in, and changes to a directory with the files tree/#/sub/#.txt, more/tree/#/sub/new.txt and flat/#.txt, and
+// with the synced folder "synced" for Inbox. The drive has the shared folders Team#, and 3 links for each number.
 func newCountedUser(t *testing.T, cluster *testnet.Cluster, name string, size int) *countedUser {
 	u, ctx, admin := &countedUser{t: t, size: size}, t.Context(), cluster.Node(0).Admin()
 	account := must.Value[testnet.User](t)(cluster.AddUser(ctx, 0, name+"@example.org"))
@@ -195,6 +199,7 @@ func newCountedUser(t *testing.T, cluster *testnet.Cluster, name string, size in
 	for i := 1; i <= size; i++ {
 		files[fmt.Sprintf("tree/%d/sub/%[1]d.txt", i)] = &fstest.MapFile{Data: fmt.Append(nil, "nested ", i)}
 		files[fmt.Sprintf("flat/%d.txt", i)] = &fstest.MapFile{Data: fmt.Append(nil, "flat ", i)}
+		files[fmt.Sprintf("more/tree/%d/sub/new.txt", i)] = &fstest.MapFile{Data: fmt.Append(nil, "new ", i)}
 		share := driveapi.Request{Method: http.MethodPost, Path: "shared"}
 		must.OK(t, client.Call(ctx, share, api.ShareFolderRequest{Name: fmt.Sprint("Team", i)}, new(api.DriveEntry)))
 	}

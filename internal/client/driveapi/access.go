@@ -27,13 +27,13 @@ func (c *Client) PreviewAccess(ctx context.Context, action api.AccessAction) (re
 	return result, err
 }
 
-// announce reports the side effects of an action that the Copier is about to perform.
-func (c *Copier) announce(action api.AccessAction) {
-	isOwnRoot := action.Upload && action.ID == api.DriveTop
+// announce reports the side effects of actions that the Copier is about to perform.
+func (c *Copier) announce(actions ...api.AccessAction) {
+	isOwnRoot := len(actions) == 1 && actions[0].Upload && actions[0].ID == api.DriveTop
 	if c.Preview == nil || isOwnRoot {
 		return
 	}
-	if warnings := c.Preview(action); len(warnings) > 0 {
+	if warnings := c.Preview(actions...); len(warnings) > 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.OnWarnings(warnings)

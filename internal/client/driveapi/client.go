@@ -464,24 +464,10 @@ func (c *Client) Purge(ctx context.Context, id string) error {
 	return c.Call(ctx, Request{Method: http.MethodDelete, Path: drivePath(id)}, nil, &result)
 }
 
-// ForcePurge is like Purge, and also deletes files on which slimmed messages depend.
-func (c *Client) ForcePurge(ctx context.Context, id string) error {
-	var result struct{}
-	return c.Call(ctx, Request{Method: http.MethodDelete, Path: drivePath(id), Query: url.Values{"force": {"1"}}}, nil, &result)
-}
-
 // Shared lists the account's shared folders.
 func (c *Client) Shared(ctx context.Context) (result api.MyShared, err error) {
 	err = c.Call(ctx, Request{Method: http.MethodGet, Path: "shared"}, nil, &result)
 	return result, err
-}
-
-// MarkSeen clears the "new" flag of a shared folder.
-func (c *Client) MarkSeen(ctx context.Context, folder string) error {
-	return c.Call(ctx, Request{
-		Method: http.MethodPost,
-		Path:   "shared/" + url.PathEscape(folder) + "/seen",
-	}, nil, &struct{}{})
 }
 
 // Copy copies a file or folder on the server.

@@ -47,7 +47,7 @@ type Copier struct {
 
 	// Preview is optional, and may be called concurrently. It returns the warnings for a copy within the drive, for the
 	// destination of an upload, or for an existing entry below that which is shared or, with Client.Outsiders, linked.
-	Preview    func(api.AccessAction) []string
+	Preview    func(...api.AccessAction) []string
 	OnWarnings func([]string) // required with Preview; called before the action, so that the user can interrupt it
 
 	overwritePreviews int
@@ -260,28 +260,30 @@ func (c *Copier) CopyInDrive(ctx context.Context, from []string, to string) erro
 		return isDuplicate
 	})
 	copies := c.copyNewFiles(ctx, &current, sources, folder.ID)
+	var rest []api.DriveEntry
+	var previews []api.AccessAction
+	var actions []api.Action
 	for _, e := range sources {
-		c.start(e.Path, func() (api.DriveEntry, error) {
-			if copied, isDone := copies[e.ID]; isDone {
-				return copied, nil
-			}
-			if e.Folder && !c.Recursive {
-				return e, errNotRecursive(e.Path)
-			}
-			request := api.CopyRequest{
-				In:      folder.ID,
-				Name:    name,
-				Version: c.Version,
-				At:      c.At,
-				Replace: true,
-			}
-			c.announce(api.AccessAction{ID: e.ID, Copy: &request})
-			result, err := c.Copy(ctx, e.ID, request)
+		if copied, isDone := copies[e.ID]; isDone {
+			c.start(e.Path, func() (api.DriveEntry, error) { return copied, nil })
+		} else if e.Folder && !c.Recursive {
+			c.fail(e.Path, errNotRecursive(e.Path))
+		} else {
+			request := &api.CopyRequest{In: folder.ID, Name: name, Version: c.Version, At: c.At, Replace: true}
+			rest = append(rest, e)
+			previews = append(previews, api.AccessAction{ID: e.ID, Copy: request})
+			actions = append(actions, api.Action{ID: e.ID, Copy: request})
+		}
+	}
+	c.announce(previews...)
+	for result, err := range c.Do(ctx, actions...) {
+		c.start(rest[0].Path, func() (api.DriveEntry, error) {
 			if err != nil {
-				return e, err
+				return api.DriveEntry{}, err
 			}
-			return result.Entries[0], nil
+			return result.Copy.Entries[0], nil
 		})
+		rest = rest[1:]
 	}
 	return nil
 }

@@ -77,6 +77,8 @@ func lacksRequiredField(result any) bool {
 		return r.Cursor == ""
 	case *api.Listing:
 		return r.Entry.ID == ""
+	case *api.ActionResults:
+		return len(r.Results) == 0
 	case *api.Listings:
 		return len(r.Results) == 0
 	case *api.DriveEntry:

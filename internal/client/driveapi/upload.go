@@ -170,12 +170,13 @@ type folderUpload struct {
 // abort the whole copy.
 func (c *Copier) uploadFolders(ctx context.Context, folders []folderUpload) error {
 	var present, missing []folderUpload
+	var previews []api.AccessAction
 	var lookups []api.Lookup
 	for _, f := range folders {
 		var err error
 		f.children, err = os.ReadDir(f.source)
 		if err == nil && (f.existing.Shared || f.existing.Outsiders.IsLinked()) {
-			c.announce(api.AccessAction{ID: f.existing.ID, Upload: true})
+			previews = append(previews, api.AccessAction{ID: f.existing.ID, Upload: true})
 		}
 		switch {
 		case err != nil:
@@ -190,6 +191,7 @@ func (c *Copier) uploadFolders(ctx context.Context, folders []folderUpload) erro
 		}
 	}
 
+	c.announce(previews...)
 	for listing, err := range c.ListAll(ctx, lookups...) {
 		if err := c.uploadChildren(ctx, present[0], listing, err); err != nil {
 			return err

@@ -104,6 +104,35 @@ func TestBatchKeepsItsOrderAcrossAKeyRotation(t *testing.T) {
 	nodetest.WantNoMiscounts(t, n)
 }
 
+func TestActionsInABatchNeedTheirOwnRights(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	scans := ann.Apply(api.DriveStep{Make: "Scans"}).ID
+	scan, old, diary := ann.Save(scans, "scan", "scan").ID, ann.Save(scans, "old", "old").ID, ann.Save("", "diary", "diary").ID
+	ann.Apply(api.DriveStep{Delete: old})
+	actions := []api.Action{
+		{ID: scan, Copy: &api.CopyRequest{In: scans, Name: "copy", Replace: true}},
+		{ID: diary, Copy: &api.CopyRequest{In: scans, Name: "leak", Replace: true}},
+		{Preview: &api.AccessAction{ID: scans, Upload: true}},
+		{ID: old, Purge: true, Seen: true},
+	}
+	statuses := func(c *driveapi.Client, actions ...api.Action) string {
+		var all []int
+		for _, err := range c.Do(t.Context(), actions...) {
+			all = append(all, driveapi.Status(err))
+		}
+		return fmt.Sprint(all)
+	}
+	reader := nodetest.ScopedClient(t, n, ann.ID, authz.Reading, scans)
+	purge := api.Action{ID: old, Purge: true}
+	nodetest.WantEqual(t, "a reader", statuses(reader, actions[0], actions[2], purge), "[403 403 403]")
+	nodetest.WantEqual(t, "another user", statuses(bob.Client, actions[0], actions[2], purge), "[404 404 404]")
+	nodetest.WantEqual(t, "a writer", statuses(nodetest.ScopedClient(t, n, ann.ID, authz.Editing, scans), actions...), "[0 404 403 422]")
+	nodetest.WantEqual(t, "the owner", statuses(ann.Client, actions[2], purge), "[0 0]")
+	ann.WantDrive("diary: diary", "Scans/", "Scans/copy: scan", "Scans/scan: scan")
+}
+
 func TestBatchesRespectRestrictedTokens(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)

@@ -147,7 +147,7 @@ func TestChangeFeedStartsWhenMemberIsAdded(t *testing.T) {
 		if got := must.Value[api.MyShared](t)(bob.Shared(ctx)).Folders[0].New; got != want {
 			t.Errorf("new: %v, want %v", got, want)
 		}
-		if err := bob.MarkSeen(ctx, folder.ID); err != nil {
+		if err := nodetest.Do(t, bob, api.Action{ID: folder.ID, Seen: true}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -199,3 +199,10 @@ func TrySetMember(t *testing.T, d *driveapi.Client, folder, address, right strin
 		api.FolderMember{Address: address, Permission: right}, &members)
 	return members, driveapi.Status(err)
 }
+
+// Do performs one action, and returns its error.
+func Do(t testing.TB, c *driveapi.Client, action api.Action) (err error) {
+	for _, err = range c.Do(t.Context(), action) {
+	}
+	return err
+}

@@ -199,6 +199,39 @@ export type AccountsAnswer = {
   accounts: AccountStatus[]
 }
 
+/** An Action is one request in an ActionBatch. Exactly one of Copy, Purge, Seen and Preview is set. */
+export type Action = {
+  /** as POST drive/{id}/copy */
+  copy?: CopyRequest
+  /** with Purge */
+  force?: boolean
+  /** of the entry, except with Preview */
+  id?: string
+  /** as POST access/preview */
+  preview?: AccessAction
+  /** as DELETE drive/{id} */
+  purge?: boolean
+  /** as POST shared/{id}/seen */
+  seen?: boolean
+}
+
+/** An ActionBatch has independent actions, which run in no particular order. */
+export type ActionBatch = {
+  actions: Action[]
+}
+
+/** An ActionResult is the error of an action, or its response if it has one. */
+export type ActionResult = {
+  copy?: Arranged
+  error?: Problem
+  preview?: AccessChange
+}
+
+/** ActionResults answers an ActionBatch in its order. If that takes long, it answers only the first actions. The others have not begun. */
+export type ActionResults = {
+  results: ActionResult[]
+}
+
 /** Activities reports the activity on several drive entries. */
 export type Activities = {
   entries: EntryActivity[]

@@ -328,6 +328,11 @@ var operations = map[string]operation{
 		response: api.Listings{},
 		status:   []int{http.StatusGone},
 	},
+	"POST /api/v1/batch/actions": {
+		summary:  "Copies, permanently deletes or previews many entries, and returns a result for each.",
+		request:  api.ActionBatch{},
+		response: api.ActionResults{},
+	},
 	"POST /api/v1/batch/chunks": {
 		summary:  "Reports which chunks the drive has, for each of up to 1,000 files.",
 		request:  api.ChunkBatch{},

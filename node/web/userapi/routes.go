@@ -83,6 +83,7 @@ func (s *userServer) routes() map[string]route {
 		"POST /api/v1/drive/{id}/copy":         changeDrive.allows(callWithIDAndBody(s.Folders.Copy)),
 		"GET /api/v1/changes":                  listDrive.allows(s.changes),
 		"POST /api/v1/batch/lookup":            listDrive.allows(callWithBody(s.Folders.LookupBatch)),
+		"POST /api/v1/batch/actions":           listDrive.allows(withBody(s.actionBatch)),
 		"POST /api/v1/batch/chunks":            changeDrive.allows(withBody(s.knownChunkBatch)),
 		"POST /api/v1/batch/upload":            addToDrive.allows(s.uploadBatch),
 		"POST /api/v1/batch/download":          readDrive.allows(s.limitedBatchDownload()),

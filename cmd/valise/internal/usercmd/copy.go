@@ -94,7 +94,7 @@ func runCopy(ctx context.Context, c *call) error {
 		client = withStallTimeout(client, c.Flags.Args())
 	}
 	copier := c.newCopier(client, bar)
-	copier.Preview = func(action api.AccessAction) []string { return c.sideEffects(ctx, client, action) }
+	copier.Preview = func(actions ...api.AccessAction) []string { return c.sideEffects(ctx, client, actions...) }
 	switch {
 	case toDrive && driveSources > 0:
 		err = copier.CopyInDrive(ctx, from, to)

@@ -308,13 +308,14 @@ valise folder list`,
 			return c.PrintResult(resp, err)
 		}
 
+		var seen []api.Action
 		t := c.Table("PERMISSION", "USED", "PATH")
 		fmt.Fprintf(t, "own\t%s\t/\n", cli.FormatUsage(resp.Stored, resp.Quota))
 		for _, f := range resp.Folders {
 			marker := ""
 			if f.New {
 				marker = "  (new)"
-				_ = client.MarkSeen(ctx, f.ID) // on failure, it is just shown as new again
+				seen = append(seen, api.Action{ID: f.ID, Seen: true})
 			}
 			usage := cli.FormatUsage(f.Stored, f.Quota)
 			if f.Nested && !f.OwnQuota {
@@ -324,6 +325,8 @@ valise folder list`,
 				marker += "  (restricted)"
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s/%s\n", f.Permission, usage, f.Path, marker)
+		}
+		for range client.Do(ctx, seen...) { // after a failure, a folder is just shown as new again
 		}
 		return t.Flush()
 	},

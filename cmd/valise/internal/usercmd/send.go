@@ -159,12 +159,14 @@ func (c *call) filesToSend(ctx context.Context, client *driveapi.Client) (ids []
 	if err != nil {
 		return nil, nil, err
 	}
+	var folderLinks []api.AccessAction
 	for _, e := range found {
 		ids = append(ids, e.ID)
 		if e.Folder {
-			c.warn(c.sideEffects(ctx, client, api.AccessAction{ID: e.ID, Link: true}))
+			folderLinks = append(folderLinks, api.AccessAction{ID: e.ID, Link: true})
 		}
 	}
+	c.warn(c.sideEffects(ctx, client, folderLinks...))
 	if len(localPaths) == 0 {
 		return ids, nil, nil
 	}

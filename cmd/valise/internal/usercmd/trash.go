@@ -1,6 +1,7 @@
 package usercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -149,7 +150,8 @@ var trashEmptyCommand = command{
 	Long: `
 Permanently deletes everything in the trash of your own drive and frees the space.
 With the path of a shared folder that you manage, it empties that folder's trash.
-With an ID from "valise trash", it deletes only that item.
+With an ID from "valise trash", it deletes only that item. If one argument fails, the
+others are still deleted.
 
 This cannot be undone, so the command requires --yes.`,
 	Examples: `
@@ -171,30 +173,40 @@ valise trash empty --yes Team`,
 			return c.UsageError("permanent deletion cannot be undone; confirm with --yes")
 		}
 
-		purge := client.Purge
-		if c.opt.force {
-			purge = client.ForcePurge
+		var lookups []api.Lookup
+		for _, arg := range c.Flags.Args() {
+			lookups = append(lookups, api.Lookup{Path: driveapi.Path(arg)})
 		}
-		if c.Flags.NArg() == 0 {
-			if err := purge(ctx, api.DriveTrash); err != nil {
-				return err
-			}
-			fmt.Fprintln(c.Stdout, "Emptied the trash of your own drive. Each shared folder has its own trash.")
-			return nil
+		entries, err := client.StatAll(ctx, lookups)
+		if err != nil {
+			return err
 		}
 
-		for _, id := range c.Flags.Args() {
-			message := "Permanently deleted " + id + "."
-			if e, err := client.Find(ctx, id); err == nil {
-				// The argument is a path outside the trash. Purge accepts that only for a shared folder.
-				message = fmt.Sprintf("Emptied the trash of %q.", id)
-				id = e.ID
-			}
-			if err := purge(ctx, id); err != nil {
-				return err
-			}
-			fmt.Fprintln(c.Stdout, message)
+		var purges []api.Action
+		var messages []string
+		add := func(id, message string) {
+			purges = append(purges, api.Action{ID: id, Purge: true, Force: c.opt.force})
+			messages = append(messages, message)
 		}
-		return nil
+		if c.Flags.NArg() == 0 {
+			add(api.DriveTrash, "Emptied the trash of your own drive. Each shared folder has its own trash.")
+		}
+		for i, arg := range c.Flags.Args() {
+			if id := entries[i].ID; id != "" { // Purge accepts a path outside the trash only for a shared folder
+				add(id, fmt.Sprintf("Emptied the trash of %q.", arg))
+			} else {
+				add(arg, "Permanently deleted "+arg+".")
+			}
+		}
+
+		var failure error
+		for _, err := range client.Do(ctx, purges...) {
+			if err == nil {
+				fmt.Fprintln(c.Stdout, messages[0])
+			}
+			failure = cmp.Or(failure, err)
+			messages = messages[1:]
+		}
+		return failure
 	},
 }

@@ -13,18 +13,25 @@ import (
 
 // This file warns about an action's side effects on access. A command previews the action, performs it, and then warns.
 
-// sideEffects returns the warnings for an action. A failed preview does not prevent the action.
-func (c *call) sideEffects(ctx context.Context, client *driveapi.Client, action api.AccessAction) []string {
-	change, err := client.PreviewAccess(ctx, action)
-	if err != nil && driveapi.Status(err)/100 != 4 { // 4xx: a restricted token or an invalid action
-		return []string{`could not check who gains or loses access; run "valise access PATH"`}
+// sideEffects returns the warnings for actions. A failed preview does not prevent its action.
+func (c *call) sideEffects(ctx context.Context, client *driveapi.Client, actions ...api.AccessAction) (warnings []string) {
+	var previews []api.Action
+	for _, action := range actions {
+		previews = append(previews, api.Action{Preview: &action})
 	}
-	trashes := len(action.Steps) > 0 && action.Steps[0].Delete != ""
-	if trashes && !c.JSON { // printLostAccess reports the rest
-		change.Lost.Members = nil
-		change.Lost.Links = slices.DeleteFunc(change.Lost.Links, func(l api.AccessLink) bool { return !l.Inherited })
+	for result, err := range client.Do(ctx, previews...) {
+		if err != nil && driveapi.Status(err)/100 != 4 { // 4xx: a restricted token or an invalid action
+			return append(warnings, `could not check who gains or loses access; run "valise access PATH"`)
+		}
+		change, steps := result.Preview, actions[0].Steps
+		actions = actions[1:]
+		if trashes := len(steps) > 0 && steps[0].Delete != ""; trashes && !c.JSON { // printLostAccess reports the rest
+			change.Lost.Members = nil
+			change.Lost.Links = slices.DeleteFunc(change.Lost.Links, func(l api.AccessLink) bool { return !l.Inherited })
+		}
+		warnings = append(warnings, apitext.AccessWarnings(change)...)
 	}
-	return apitext.AccessWarnings(change)
+	return warnings
 }
 
 // warn prints the warnings that this command has not printed yet.

@@ -113,7 +113,7 @@ func TestDeletionNamesDependentMessages(t *testing.T) {
 	}
 	ann.wantOriginal(slimmed, mail("Secret plan", "a.bin", "b.bin"))
 
-	must.OK(t, ann.ForcePurge(ctx, api.DriveTrash))
+	must.OK(t, nodetest.Do(t, ann.Client, api.Action{ID: api.DriveTrash, Purge: true, Force: true}))
 	if result := ann.original(slimmed); !strings.Contains(result.Detail, `"a.bin" was permanently deleted`) {
 		t.Errorf("%+v", result)
 	}

@@ -144,7 +144,7 @@ func TestOriginalSurvivesBackupAndMerge(t *testing.T) {
 	request := api.DeleteRequest{Account: ann.Address, File: ann.search("b.bin")[0].ID, Force: true}
 	must.Value[api.ReceiptResponse](t)(f.Node.Admin().Delete(t.Context(), request))
 	ann.Apply(api.DriveStep{Delete: ann.search("p.bin")[0].ID})
-	must.OK(t, ann.ForcePurge(t.Context(), api.DriveTrash))
+	must.OK(t, nodetest.Do(t, ann.Client, api.Action{ID: api.DriveTrash, Purge: true, Force: true}))
 	lost := ann.slim(mail("lost", "d.bin"))
 
 	f.EachRestore(func(n *nodetest.Node) {
