@@ -19,6 +19,7 @@ type item struct {
 	name       string // folded
 	document   textindex.ID
 	hint       *textindex.Hint // only in a catalog
+	author     *AuthorCache    // likewise
 	changed    int64           // Unix time
 	format     extract.Format
 	isFolder   bool
@@ -50,8 +51,11 @@ func (c *catalog) add(it item) {
 	if it.hint == nil && it.isDocument {
 		it.hint = new(textindex.Hint)
 	}
+	if it.author == nil {
+		it.author = new(AuthorCache)
+	}
 	c.items = append(c.items, it)
-	c.bytes += 160 + len(it.name)
+	c.bytes += 224 + len(it.name)
 }
 
 // eachItem visits a drive's catalog, or reads the drive and caches that if it fits.

@@ -179,7 +179,7 @@ func (m *matcher) match(it *item, own textindex.Terms, messages []*message) (bes
 		return !at.Before(m.Filter.Since) && (m.Filter.Until.IsZero() || !at.After(m.Filter.Until))
 	}
 	isByPerson := func() bool {
-		return len(m.person) == 0 || !it.isFolder && m.space.IsAuthor(it.id, m.person)
+		return len(m.person) == 0 || !it.isFolder && m.space.IsAuthor(it.id, it.author, m.person)
 	}
 	if len(messages) == 0 {
 		return nil, it.changed, m.isAll(own) && isInPeriod(it.changed) && isByPerson()

@@ -3,6 +3,7 @@ package search
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/textmatch"
@@ -57,6 +58,9 @@ type Request struct {
 	Space    func(*replication.Tx) (Space, error)
 }
 
+// An AuthorCache remembers who saved one version, because that takes several reads. It may be nil.
+type AuthorCache = atomic.Pointer[authz.AccountID]
+
 // A Space is what a caller may find, according to one transaction.
 type Space struct {
 	Drives  []authz.AccountID
@@ -64,7 +68,7 @@ type Space struct {
 	// Includes reports whether the caller may see a folder's children. It is nil if there is no restriction.
 	Includes func(drive authz.AccountID, folder authz.FileID) bool
 	// IsAuthor reports whether the user who saved a file's newest version matches Request.Person, which is passed to it.
-	IsAuthor func(authz.FileID, textmatch.Query) bool
+	IsAuthor func(authz.FileID, *AuthorCache, textmatch.Query) bool
 	// Open returns an entry, or drivetree.ErrNotFound if the caller cannot see it.
 	Open func(authz.FileID) (drivetree.Entry, api.DriveEntry, error)
 }

@@ -117,7 +117,7 @@ func (c *Client) Scan(ctx context.Context, f File) (Verdict, error) {
 	replied := make(chan struct{})
 	go func() {
 		defer close(replied)
-		r, replyErr = readReply(bufio.NewReaderSize(conn, chunkSize), c.Method, body.seed, c.MaxSize)
+		r, replyErr = readReply(bufio.NewReaderSize(conn, maxHeaderSize), c.Method, body.seed, c.MaxSize)
 		conn.Close() // the rest of the file cannot change the verdict
 	}()
 	err = body.send(conn, requestHeader(c.Method, conn.url, f, body.mediaType), c.MaxSize)

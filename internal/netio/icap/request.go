@@ -15,6 +15,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/valise-mail/valise/internal/base/bufpool"
 )
 
 const chunkSize = 256 << 10
@@ -88,7 +90,8 @@ func (b *body) send(conn net.Conn, header []byte, maxSize int64) error {
 		return nil
 	}
 	const prefixLength = 10 // room for the chunk's size
-	buffer := make([]byte, prefixLength+chunkSize+2)
+	buffer := bufpool.Get(prefixLength + chunkSize + 2)
+	defer bufpool.Put(buffer)
 	var size int64
 	for {
 		n, err := b.content.Read(buffer[prefixLength : prefixLength+chunkSize])

@@ -63,24 +63,35 @@ func (v view) spaceOf(drives []authz.AccountID, singles []drivetree.Entry) searc
 }
 
 // authorMatcher returns search.Space.IsAuthor. It reveals no more than a file's list of versions, and so needs the same right.
-func (v view) authorMatcher(mayRead bool) func(authz.FileID, textmatch.Query) bool {
+func (v view) authorMatcher(mayRead bool) func(authz.FileID, *search.AuthorCache, textmatch.Query) bool {
 	const manyFiles = 1000
 	matches := map[authz.AccountID]bool{}
 	isPossible, files := mayRead, 0
-	return func(id authz.FileID, person textmatch.Query) bool {
+	return func(id authz.FileID, cache *search.AuthorCache, person textmatch.Query) bool {
 		if files++; files == manyFiles { // most people in a search are correspondents, who have no account
 			isPossible = isPossible && v.mayBeUser(person)
 		}
 		if !isPossible {
 			return false
 		}
-		file, newest, err := filerecords.NewestIncludingTrash(v.Tx, id)
-		author := cmp.Or(newest.By, file.Account)
+		author, err := v.authorOf(id, cmp.Or(cache, new(search.AuthorCache)))
 		if _, isKnown := matches[author]; !isKnown {
 			matches[author] = v.isNamed(author, person)
 		}
 		return err == nil && matches[author]
 	}
+}
+
+func (v view) authorOf(id authz.FileID, cache *search.AuthorCache) (authz.AccountID, error) {
+	if author := cache.Load(); author != nil {
+		return *author, nil
+	}
+	file, newest, err := filerecords.NewestIncludingTrash(v.Tx, id)
+	author := cmp.Or(newest.By, file.Account)
+	if err == nil {
+		cache.Store(&author)
+	}
+	return author, err
 }
 
 func (v view) isNamed(id authz.AccountID, person textmatch.Query) bool {

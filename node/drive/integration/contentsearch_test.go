@@ -99,6 +99,10 @@ func TestPersonFilterFindsWhatAColleagueSaved(t *testing.T) {
 	for _, c := range [][3]string{{"budget", "bob", "bobs.txt"}, {"single", bob.Address, "single.txt"}, {"budget", "ann", "anns.txt"}} {
 		nodetest.WantEqual(t, c[0]+" by "+c[1], namesFound(t, ann.Client, api.SearchRequest{Words: c[0], Person: c[1]}), c[2])
 	}
+
+	// The authors are cached by now.
+	ann.Save(team.ID, "bobs.txt", "budget, revised")
+	nodetest.WantEqual(t, "after another user's save", namesFound(t, ann.Client, api.SearchRequest{Words: "bobs", Person: "ann"}), "bobs.txt")
 }
 
 func zipOf(t *testing.T, namesAndContents ...string) string {

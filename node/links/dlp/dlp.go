@@ -3,6 +3,7 @@
 package dlp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
@@ -45,6 +47,7 @@ type Checker struct {
 
 	mu           sync.Mutex
 	queue        chan *scan
+	largeQueue   chan *scan
 	scans        map[scanID]*scan // those that are queued or running, have just failed, or are not in the ledger yet
 	scanFinished chan struct{}
 	scanFailed   chan struct{}
@@ -110,10 +113,12 @@ func (c *Checker) Require(tx authz.Reader, versions ...Version) error {
 // Await returns when the versions have verdicts, or one of them is blocked. The caller must then call Require again. If
 // ctx ends first, Await returns linktypes.ErrBeingChecked, and the scans that have begun continue.
 func (c *Checker) Await(ctx context.Context, p *Pending) error {
+	// Queue only a few, so that a large folder does not keep everybody else waiting.
+	const ahead = 2 * workers
+	begun := 0
 	for i, v := range p.versions {
-		// Queue only a few, so that a large folder does not keep everybody else waiting.
-		for _, next := range p.versions[i:min(i+workers, len(p.versions))] {
-			c.begin(p.settings, next, false)
+		for ; begun < min(i+ahead, len(p.versions)); begun++ {
+			c.begin(p.settings, p.versions[begun], false)
 		}
 		result, err := c.wait(ctx, p.settings, v, false)
 		if err != nil || !result.Passed {
@@ -130,22 +135,30 @@ func (c *Checker) CheckForSender(ctx context.Context, about auditchain.Event, ve
 	if err != nil || !settings.IsOn() {
 		return err
 	}
+	results, errs := make([]verdict, len(versions)), make([]error, len(versions))
+	var waits errgroup.Group
+	waits.SetLimit(workers)
 	for i, v := range versions {
-		result, err := c.wait(ctx, settings, v, true)
-		if errors.Is(err, linktypes.ErrBeingChecked) {
-			for _, rest := range versions[i+1:] {
-				c.begin(settings, rest, false)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if !result.Passed {
-			c.audit(v.describe(about), result)
-			return result.refusal(i+1, v.Name)
+		waits.Go(func() error {
+			results[i], errs[i] = c.wait(ctx, settings, v, true) // once ctx has ended, this only begins the scan
+			return nil
+		})
+	}
+	_ = waits.Wait() // the errors are in errs
+
+	var refusal, failure, pending error
+	for i, v := range versions {
+		switch err := errs[i]; {
+		case errors.Is(err, linktypes.ErrBeingChecked):
+			pending = err
+		case err != nil:
+			failure = cmp.Or(failure, err)
+		case !results[i].Passed:
+			c.audit(v.describe(about), results[i])
+			refusal = cmp.Or(refusal, results[i].refusal(i+1, v.Name))
 		}
 	}
-	return nil
+	return cmp.Or(refusal, failure, pending)
 }
 
 // CheckStream is like CheckForSender for content that is not stored. It needs no quorum, and keeps no verdict. A nil

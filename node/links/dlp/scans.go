@@ -19,7 +19,9 @@ import (
 // This file runs the scans. A scan outlives the request that began it, so that the next request finds its verdict.
 
 const (
-	workers        = 4
+	workers        = 16 // for small files, whose scans mostly wait for the network
+	largeWorkers   = 4
+	smallFileSize  = 1 << 20
 	queueSize      = 1024
 	maxScans       = 10 * queueSize  // in memory
 	retryDelay     = 2 * time.Second // visitors cannot repeat a failed scan sooner
@@ -49,11 +51,15 @@ type scan struct {
 func (c *Checker) Start(ledger *replication.DB) {
 	c.ledger = ledger
 	c.queue = make(chan *scan, queueSize)
+	c.largeQueue = make(chan *scan, queueSize)
 	c.scans = map[scanID]*scan{}
 	c.scanFinished = make(chan struct{}, 1)
 	c.scanFailed = make(chan struct{}, 1)
 	for range workers {
-		c.Lifecycle.Start("DLP scan", c.work)
+		c.Lifecycle.Start("DLP scan", func(ctx context.Context) error { return c.work(ctx, c.queue) })
+	}
+	for range largeWorkers {
+		c.Lifecycle.Start("DLP scan", func(ctx context.Context) error { return c.work(ctx, c.largeQueue) })
 	}
 }
 
@@ -68,8 +74,12 @@ func (c *Checker) begin(settings orgsettings.DLP, v Version, bySender bool) *sca
 			maps.DeleteFunc(c.scans, func(_ scanID, s *scan) bool { return !s.finished.IsZero() })
 		}
 		s = &scan{settings: settings, version: v, done: make(chan struct{})}
+		queue := c.queue
+		if v.Size > smallFileSize {
+			queue = c.largeQueue
+		}
 		select {
-		case c.queue <- s:
+		case queue <- s:
 			c.scans[id] = s
 		default:
 			return nil
@@ -115,12 +125,12 @@ func (c *Checker) lookUp(settings orgsettings.DLP, v Version) (known verdict, ok
 	return known, ok, err
 }
 
-func (c *Checker) work(ctx context.Context) error {
+func (c *Checker) work(ctx context.Context, queue <-chan *scan) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case s := <-c.queue:
+		case s := <-queue:
 			c.run(ctx, s)
 		}
 	}
