@@ -61,6 +61,10 @@ func (w *changeWriter) write(ctx context.Context) {
 	}
 	var mustReload bool
 	c.update(func() {
+		w.follower.HurryAfter(c.unsaved.Add(MaxLag - hurryMargin))
+		if c.isAwaited {
+			w.follower.HurryAfter(time.Time{})
+		}
 		mustReload = c.mustReload
 		w.source.recorder = c.recorder
 		c.inFlight = c.unsaved

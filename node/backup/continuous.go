@@ -23,6 +23,9 @@ const (
 	folderInterval = 10 * time.Second
 	bucketInterval = 20 * time.Second
 
+	// hurryMargin is how long before MaxLag the writer starts to use all cores, which delays mail.
+	hurryMargin = 3 * time.Second
+
 	maxRetryIntervals = 3       // between two attempts
 	checkIntervals    = 45      // between two checks of the earlier change sets
 	maxRecordedKeys   = 500_000 // beyond that, the whole ledger is compared with the target
@@ -245,6 +248,7 @@ func (s *Schedule) followChanges(ctx context.Context, plan Plan) error {
 			}
 		}
 		if mayWrite && b.ChangesStatus().Lag > 0 {
+			b.changes.update(func() { b.changes.isAwaited = true })
 			w.write(writeCtx)
 		}
 		return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	blocks "github.com/ipfs/go-block-format"
 	"github.com/ipfs/go-cid"
@@ -331,7 +332,7 @@ func (w *writer) appendToCAR(b blocks.Block) (loc location, err error) {
 const maxUploads = 4
 
 // publishCAR publishes the current CAR file, so that it can be reused if this run is interrupted. An upload to a bucket
-// continues in the background.
+// continues in the background, once w.hurryAfter has passed.
 func (w *writer) publishCAR() error {
 	if w.car == nil {
 		return nil
@@ -348,6 +349,11 @@ func (w *writer) publishCAR() error {
 	done := make(chan error, 1)
 	w.uploads = append(w.uploads, done)
 	go func() { done <- car.finish() }()
+	select {
+	case err := <-done:
+		done <- err // for awaitUploads
+	case <-time.After(time.Until(w.hurryAfter)):
+	}
 	return nil
 }
 

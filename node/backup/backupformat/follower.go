@@ -14,6 +14,7 @@ import (
 	mathrand "math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ipfs/go-cid"
 )
@@ -74,6 +75,9 @@ func Follow(cfg Config, src ChangeSource, fn func(*Follower) error) error {
 		return fn(&Follower{w: w, src: src})
 	})
 }
+
+// HurryAfter keeps uploads from overlapping until a time, so that they take only one core.
+func (f *Follower) HurryAfter(t time.Time) { f.w.hurryAfter = t }
 
 // Reload makes the next Append read the target first. It must be called after a generation has been published, because
 // pruning spares only the files that it and the change sets before it use.

@@ -213,6 +213,7 @@ type writer struct {
 	fromChanges    map[uint64]bool // the CAR files that only change sets have used so far
 	damagedChanges []string        // as in the condition
 	isFollower     bool            // it copies the blocks of change sets
+	hurryAfter     time.Time       // see Follower.HurryAfter
 }
 
 func (w *writer) spool() folder { return folder{w.cfg.ScratchFS, w.cfg.Scratch} }
