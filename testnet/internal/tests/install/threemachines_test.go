@@ -70,6 +70,7 @@ func TestThreeMachineDeployment(t *testing.T) {
 	// The arguments of expectHealth are the machine to ask, the stage's name, the problem that it must report, and the
 	// start of a line in the alert mail, which is a severity and a topic. An empty string means none.
 	s.upgrade()
+	s.retryCertificate()
 	s.expectHealth(berlin, "healthy", "", "")
 
 	// Shrink the disk of paris until it counts as full, and then enlarge it again.
@@ -171,8 +172,7 @@ func (s *scenario) setUp() {
 		valise backup test-restore --keys /var/backups/valise/keys.age --passphrase /tmp/passphrase /var/backups/valise/daily
 		sed -i "/^\[backup\]/,/^dir/s,^dir = .*,dir = '/var/backups/valise/daily'," /var/lib/valise/valise.toml`)
 
-	// The first validation may have reached a machine whose node was not running yet.
-	berlin.waitFor("systemctl reload valise; sleep 1; valise check | grep '^ok *certificate'")
+	s.retryCertificate()
 	s.checkAutoconfig()
 
 	s.phone = apptest.StartChromeDriver(s.t).Phone(s.t, "en")
@@ -263,6 +263,12 @@ func (s *scenario) upgrade() {
 	if downtimes[0].to > downtimes[1].from || downtimes[1].to > downtimes[2].from {
 		s.t.Errorf("two nodes were down at the same time: %v", downtimes)
 	}
+}
+
+// retryCertificate repeats a validation that has reached a machine whose node was not running. Valise would wait for longer
+// than the lab's certificates are valid.
+func (s *scenario) retryCertificate() {
+	s.machines[0].waitFor("systemctl reload valise; sleep 1; valise check | grep '^ok *certificate'")
 }
 
 // expectHealth waits until "valise check" on m and the health page both report finding, or no problem if finding is
