@@ -96,7 +96,7 @@ func TestPasswordAloneStartsNoSessionOnceTheSecondFactorIsOn(t *testing.T) {
 
 	asked := f.enterPassword()
 	f.wantSession("with the password alone", asked, false)
-	f.wantSession("with the code that turned it on", asked.EnterCode(asked.Code(phone, 0)).WantText("already been used"), false)
+	f.wantSession("with the code that turned it on", asked.EnterCode(phone.FirstCode).WantText("already been used"), false)
 	f.advance(10 * period)
 	f.wantSession("with an old code", asked.EnterCode(asked.Code(phone, -3*period)), false)
 	code := asked.Code(phone, 0)
@@ -126,12 +126,15 @@ func TestCodesWorkOnceAndAreLimitedInTheWholeCluster(t *testing.T) {
 	owner := nodetest.AcceptInvitation(t, berlin, ann.Address)
 	phone := owner.Open(setUpPage).SetUpApp()
 
+	// Passwords are slow to check, so they come first. Codes and waits would expire meanwhile.
+	var waiting []*nodetest.Tab
+	for i := range 3 * 12 {
+		waiting = append(waiting, nodetest.NewTab(t, []*nodetest.Node{berlin, paris}[i%2]).LogIn(ann.Address, nodetest.InvitedPassword))
+	}
 	// submit enters a code in twelve browsers at once, and counts the pages that have a text.
 	submit := func(code, text string) int32 {
-		var tabs []*nodetest.Tab
-		for i := range 12 {
-			tabs = append(tabs, nodetest.NewTab(t, []*nodetest.Node{berlin, paris}[i%2]).LogIn(ann.Address, nodetest.InvitedPassword))
-		}
+		tabs := waiting[:12]
+		waiting = waiting[12:]
 		var count atomic.Int32
 		var browsers sync.WaitGroup
 		for _, tab := range tabs {

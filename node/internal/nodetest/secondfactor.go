@@ -12,6 +12,7 @@ import (
 // A Phone has an authenticator app, and the recovery codes that came with it.
 type Phone struct {
 	Key           string
+	FirstCode     string // with which the app was set up
 	RecoveryCodes []string
 }
 
@@ -51,7 +52,8 @@ func (b *Tab) ScanKey() Phone {
 func (b *Tab) SetUpApp() Phone {
 	b.t.Helper()
 	p := b.ScanKey()
-	p.RecoveryCodes = b.EnterCode(b.Code(p, 0)).WantText("Save your recovery codes").RecoveryCodes()
+	p.FirstCode = b.Code(p, 0)
+	p.RecoveryCodes = b.EnterCode(p.FirstCode).WantText("Save your recovery codes").RecoveryCodes()
 	return p
 }
 
