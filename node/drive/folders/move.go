@@ -57,20 +57,28 @@ func (tx *Tx) checkQuotaFor(e drivetree.Entry, drive authz.AccountID) error {
 	return err
 }
 
-// finishTransfers completes moves between drives.
+// finishTransfers completes moves between drives. Small ones share a transaction, unless that has failed.
 func (f *Folders) finishTransfers(ctx context.Context, ids []authz.FileID) error {
-	for _, id := range ids {
-		for done := false; !done; {
-			lifecycle.Progress(ctx)
-			f.transferMu.Lock()
-			err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) (err error) {
-				done, err = filerecords.ContinueTransfer(tx, id)
-				return err
-			})
-			f.transferMu.Unlock()
-			if err != nil {
-				return fmt.Errorf("the move will be completed in a moment: %w", err)
+	for limit := len(ids); len(ids) > 0; {
+		lifecycle.Progress(ctx)
+		var finished int
+		f.transferMu.Lock()
+		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+			for finished = 0; finished < min(limit, len(ids)) && tx.HasCapacity(); finished++ {
+				if done, err := filerecords.ContinueTransfer(tx, ids[finished]); err != nil || !done {
+					return err
+				}
 			}
+			return nil
+		})
+		f.transferMu.Unlock()
+		switch {
+		case err == nil:
+			ids = ids[finished:]
+		case min(limit, len(ids)) > 1:
+			limit = 1
+		default:
+			return fmt.Errorf("the move will be completed in a moment: %w", err)
 		}
 	}
 	return nil

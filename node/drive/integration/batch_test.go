@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -257,4 +258,25 @@ func TestTrashOfIdenticalFilesIsEmptied(t *testing.T) {
 		t.Fatalf("the trash still has %q: %v", entry.Name, err)
 	}
 	ann.WantDrive("0: same")
+}
+
+// The request's own transaction has no room for the versions of all files.
+func TestLargestBatchOfMovesIsCompleteWhenItReturns(t *testing.T) {
+	t.Parallel()
+	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
+	team := ann.NewSharedFolder("Team").ID
+	stored := ann.StoreBatch(func(add func(api.StoreRequest, string)) {
+		for i := range api.MaxSteps {
+			add(api.StoreRequest{Path: fmt.Sprint("file", i)}, fmt.Sprint(i))
+		}
+	})
+	var steps []api.DriveStep
+	for _, s := range stored {
+		steps = append(steps, api.DriveStep{Move: s.Entry.ID, In: team})
+	}
+	must.Value[api.BatchResult](t)(ann.BatchUpdate(t.Context(), steps...))
+	for i, step := range slices.Backward(steps) {
+		nodetest.WantEqual(t, "the content", string(nodetest.BytesOf(t, ann.Client, step.Move)), fmt.Sprint(i))
+	}
+	nodetest.WantNoMiscounts(t, ann.Node)
 }
