@@ -260,7 +260,7 @@ func TestTrashOfIdenticalFilesIsEmptied(t *testing.T) {
 	ann.WantDrive("0: same")
 }
 
-// The request's own transaction has no room for the versions of all files.
+// The versions of all these files exceed the limits of the request's own transaction.
 func TestLargestBatchOfMovesIsCompleteWhenItReturns(t *testing.T) {
 	t.Parallel()
 	ann := nodetest.NewEmployee(t, nodetest.New(t), "ann")
