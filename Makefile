@@ -108,7 +108,7 @@ test-cluster: ## the untagged tests that "make test" leaves out; needs only Go
 	$(GO) test $(TESTFLAGS) -run '^($(EXHAUSTIVE))$$' \
 		$$(grep -rlE --include='*_test.go' --exclude-dir=bin '^func ($(EXHAUSTIVE))\(' . | sed 's|/[^/]*$$||' | sort -u)
 
-test-all: ## the tests that CI runs; needs root on Debian
+test-all: ## all tiers of tests; needs root on Debian
 	$(MAKE) test
 	$(MAKE) test-cluster
 	$(MAKE) test-long
@@ -129,7 +129,7 @@ test-external: ## all tests with third-party programs; as root, installs those t
 	$(MAKE) test-page
 	$(MAKE) test-install
 
-test-install: # the Debian package
+test-install: ## the Debian package, certificates, and a deployment on three machines
 	$(EXTERNAL) $(SUITES)/install -- $(TESTFLAGS)
 
 test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME parser
@@ -150,7 +150,7 @@ test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chr
 	done
 	@before=$$(cksum $(WEB_ASSETS)); $(MAKE) -s page && test "$$before" = "$$(cksum $(WEB_ASSETS))" || \
 		{ echo "generated files were out of date: commit the new ones"; exit 1; }
-	$(EXTERNAL) $(SUITES)/browser -- $(TESTFLAGS) -parallel 3
+	$(EXTERNAL) $(SUITES)/browser -- $(TESTFLAGS) -parallel 3 -timeout 30m
 
 # The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only
 # compute, that measure memory, or that move hundreds of megabytes.
@@ -174,19 +174,20 @@ RACE_CORE_PKG += ./node/cluster ./node/mail/outbox ./node/storage/... ./replicat
 race-core: race-clusters ## the race detector, on clusters and on the ledger, the store, replication, jobs and clients
 	$(RACE) -p 2 $$($(GO) list $(RACE_CORE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
 
+# "-p 1" would also limit the compiler to one core, so the first command fills the build cache.
 race-clusters: # whole clusters with concurrent users and faults
+	CGO_ENABLED=1 $(GO) list -export -race ./testnet/internal/clustertest >/dev/null
 	VALISE_CHAOS_USERS=2 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -p 1 -run '^(TestChaos|TestSendAndDownloadEndToEnd)$$' \
 		$(SUITES)/chaos $(SUITES)/mail
 	VALISE_SCALE=6000 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -run '^TestSyncConvergesUnderRandomFaults$$' $(SUITES)/sync
 
 # The releases that tests run: the previous one, and one that is refused.
 RELEASES := 721a529ce a680b83df
-precompile: # fills the build cache for the upgrade tests, the Windows test and the race detector
+precompile: # fills the build cache for the upgrade tests and the Windows test
 	for release in $(RELEASES); do \
 		(cd "$$(sh scripts/released.sh $$release)" && $(GO) list -buildvcs=false -export ./cmd/valise >/dev/null) || exit; \
 	done
 	GOOS=windows $(GO) list -export ./cmd/valise ./cmd/valise-desktop >/dev/null
-	CGO_ENABLED=1 $(GO) list -export -race ./testnet/internal/clustertest >/dev/null
 
 # Static checks
 

@@ -12,9 +12,8 @@ permissions:
 
 jobs:
   test:
-    if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 360
     container:
       image: golang:1.27-bookworm # the tests install Debian's packages
       options: --privileged # for network namespaces, FUSE and mounts
@@ -30,6 +29,8 @@ jobs:
       - name: Install micromamba
         uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
+      - run: make release-check
+        if: github.event_name == 'schedule'
 
   vulnerabilities:
     runs-on: ubuntu-latest
