@@ -157,11 +157,11 @@ test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chr
 SEQUENTIAL := chunking|codec|delta|console|desktop|dsn|filebatch|filerecords|httpdigest|i18n|ignore|layers|placeholder|placement
 SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|status|tiers|voters|zipstream
 RACE_PKG := ./authz ./cmd/valise/internal/... ./cmd/valise-desktop/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
-RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
+RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel|^TestSavedRestoreHistories$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
-# This test needs a count that is quick enough not to be cached.
-RACE_SKIP := ^TestSiteLossCountsTheReplicasThatExist$$|$(RACE_SKIP)
+# These tests need a count that is quick enough not to be cached, and renewals that finish before the leases expire.
+RACE_SKIP := ^TestSiteLossCountsTheReplicasThatExist$$|^TestThousandsOfLocksCostFewLedgerChanges$$|$(RACE_SKIP)
 # The simulator orders its goroutines by simulated time, which the race detector does not count as synchronisation.
 RACE_SKIP := ^TestSimulat|^TestSavedHistories$$|$(RACE_SKIP)
 RACE := $(GO_TEST_RACE) $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)'
