@@ -98,7 +98,6 @@ func (d *ChromeDriver) Window(t testing.TB, lang string, options map[string]any)
 		"--disable-background-networking",
 		"--disable-component-update",
 		"--disable-sync",
-		"--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup", // preloading them nearly doubles the CPU time of a start
 		"--window-size=1280,900",
 		"--user-data-dir=" + t.TempDir(),
 		"--accept-lang=" + lang,
