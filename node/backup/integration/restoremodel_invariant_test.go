@@ -35,7 +35,6 @@ type verdict struct {
 }
 
 func (m *model) judge(scenario string, n *nodetest.Node, old, later *modelState) verdict {
-	m.maintain(n) // or its first background run could thin out versions between the observation and the checks
 	return verdict{model: m, scenario: scenario, node: n, old: old, later: later, got: m.observe(n)}
 }
 

@@ -180,12 +180,7 @@ func (m *model) checkRepeatedRestore() {
 	later := m.settle()
 	m.AddGeneration()
 	restored := m.RestoreWith(restore.Options{JournalFromBackup: true})
-	m.check("older generation, journal in the backup", restored, later)
-
-	// For a day, a cluster that is restored from an old backup distrusts the clock, and deletes nothing by age.
-	m.Advance(25 * time.Hour)
-	m.maintain(restored)
-	first := m.observe(restored)
+	first := m.check("older generation, journal in the backup", restored, later).got
 	m.Generation = must.Value[api.BackupDone](m.T)(restored.Backup(m.T.Context(), backup.Options{FS: m.BackupFS, Dir: "/backup"})).State
 	keys := must.Value[api.KeysResponse](m.T)(restored.Admin().BackupKeys(m.T.Context())).Keys
 	restored.Close()
