@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/internal/ledger/schema"
+	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/cluster/closure"
@@ -14,7 +15,7 @@ import (
 )
 
 // RestoredKey is the key of the RestoredRecord in the ledger, the replicated metadata database.
-var RestoredKey = []byte("nr")
+var RestoredKey = timeline.RestoredKey
 
 // RestoredRecord records that this cluster was restored from a backup. The backup lacks later revocations, so all links
 // stay closed (disabled) until it has been compared with the revocation journal, or an operator opens them.

@@ -58,6 +58,7 @@ var table = map[string][]Kind{
 	},
 	"internal/ledger/timeline": {
 		{"nit", Restored, Compared, "periods with a wrong clock"},
+		{"nr", Rebuilt, Ignored, "restore marker"},
 	},
 	"node/drive/filerecords": {
 		{"da", Restored, Ignored, "versions by chunk sample"},
@@ -131,7 +132,6 @@ var table = map[string][]Kind{
 		{"niv", Restored, Ignored, "daily storage usage"},
 	},
 	"node/links": {
-		{"nr", Rebuilt, Ignored, "restore marker"},
 		{"nu", Restored, Ignored, "cancelled message"},
 	},
 	earlierReleases: {

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
+	"github.com/valise-mail/valise/node/cluster"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
@@ -78,7 +79,7 @@ func TestWrongClockNeitherShortensNorExtendsRetention(t *testing.T) {
 	})
 }
 
-func TestOldBackupDeletesNothingForADay(t *testing.T) {
+func TestOldBackupDistrustsTheClockForADayAndKeepsItsTrash(t *testing.T) {
 	t.Parallel()
 	f := newRollbackFixture(t)
 	f.ann().Apply(api.DriveStep{Delete: f.ann().Save("", "plan", "plan").ID})
@@ -89,8 +90,14 @@ func TestOldBackupDeletesNothingForADay(t *testing.T) {
 	f.Node = f.RestoreWith(restore.Options{JournalFromBackup: true, Keys: keys})
 	f.Advance(20 * time.Hour)
 	f.Restart(func() { f.Advance(10 * time.Hour) })
-	f.wantAfterMaintenance("plan (trash)")
+	if _, err := f.Node.Cluster.VerifiedNow(t.Context()); !errors.Is(err, cluster.ErrClockJumped) {
+		t.Errorf("after 20 hours of running time: %v, want the clock on probation", err)
+	}
 	f.Advance(5 * time.Hour)
+	must.Value[time.Time](t)(f.Node.Cluster.VerifiedNow(t.Context()))
+	f.Advance(28 * clockDay)
+	f.wantAfterMaintenance("plan (trash)")
+	f.Advance(clockDay)
 	f.wantAfterMaintenance()
 }
 

@@ -35,6 +35,7 @@ type verdict struct {
 }
 
 func (m *model) judge(scenario string, n *nodetest.Node, old, later *modelState) verdict {
+	m.maintain(n) // or its first background run could fall between the observation and the checks
 	return verdict{model: m, scenario: scenario, node: n, old: old, later: later, got: m.observe(n)}
 }
 

@@ -199,9 +199,13 @@ func CollectSubtree(tx authz.Reader, e Entry, limit int) (files, folders []authz
 	return files, folders, true, nil
 }
 
-// ExpiredTrash yields the entries that have been in the trash for the retention period.
+// ExpiredTrash yields the entries that have been in the trash for the retention period. It yields none after a recent
+// restore.
 func ExpiredTrash(tx authz.Reader, drive authz.AccountID, retention time.Duration, now time.Time) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
+		if !timeline.RecentRestore(tx, now).IsZero() {
+			return
+		}
 		clocks := timeline.Load(tx)
 		isExpired := func(e Entry) bool { return now.Sub(clocks.AgeFrom(e.Deleted, now)) >= retention }
 		for e, err := range TrashedBefore(tx, drive, now.Add(-retention)) {
@@ -223,7 +227,10 @@ func ExpiredTrash(tx authz.Reader, drive authz.AccountID, retention time.Duratio
 // IsExpiredTrash reports whether ExpiredTrash yields an entry, or one of its ancestors.
 func IsExpiredTrash(tx authz.Reader, id authz.FileID, retention time.Duration, now time.Time) (bool, error) {
 	deleted, err := DeletedAt(tx, id)
-	return err == nil && !deleted.IsZero() && now.Sub(timeline.Load(tx).AgeFrom(deleted, now)) >= retention, err
+	if err != nil || deleted.IsZero() || !timeline.RecentRestore(tx, now).IsZero() {
+		return false, err
+	}
+	return now.Sub(timeline.Load(tx).AgeFrom(deleted, now)) >= retention, nil
 }
 
 // TrashedBefore yields the entries that were moved to the trash before the given time.

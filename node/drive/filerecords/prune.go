@@ -21,7 +21,8 @@ import (
 //   - Pruning thins out versions as they age.
 //   - Expiry drops the versions that were replaced before a given time.
 //
-// Both keep a version that was sent, which means that its root, the CID of its content, appears in a link.
+// Both keep a version that was sent, which means that its root, the CID of its content, appears in a link. They also
+// keep the versions that a recent restore has brought back.
 
 // pruneStages is the schedule for thinning out old versions. After a day, only the last version of each hour is kept;
 // after a week, the last of each day; and after 30 days, the last of each week. Versions that are named or were sent
@@ -249,11 +250,13 @@ func planDrops(
 	}
 
 	selectedNumbers, nextCheck := choose(versions, now, wasSent)
+	restoredAt := timeline.RecentRestore(tx, now)
 	var toDrop []Version
 	latestKept := map[cid.Cid]uint32{} // for each root, the latest version that is kept
 	for _, v := range versions {
 		_, selected := slices.BinarySearch(selectedNumbers, v.Number)
-		if selected && MayDeleteVersion(tx, authz.AccountID(f.Account), v, now) == nil {
+		isRestored := !restoredAt.IsZero() && !v.Created.After(restoredAt)
+		if selected && !isRestored && MayDeleteVersion(tx, authz.AccountID(f.Account), v, now) == nil {
 			toDrop = append(toDrop, v)
 			continue
 		}

@@ -273,7 +273,7 @@ func checkAbandoned(tx *replication.Tx, id authz.AccountID, now time.Time) error
 		return err
 	}
 	age := now.Sub(timeline.Load(tx).AgeFrom(folder.AbandonedAt, now))
-	if folder.AbandonedAt.IsZero() || age <= retention || filerecords.Held(tx, id) {
+	if folder.AbandonedAt.IsZero() || age <= retention || filerecords.Held(tx, id) || !timeline.RecentRestore(tx, now).IsZero() {
 		return errNotAbandoned
 	}
 	if drivetree.HasNested(tx, id) { // those may have members; "valise check" lists the folder
