@@ -17,9 +17,10 @@ const (
 	firstFormat = 1 // of a state without a format record
 
 	Format060 = 5 // release 0.6.0
+	Format070 = 6 // release 0.7.0
 
 	// NewestFormat is the format of this release.
-	NewestFormat = Format060
+	NewestFormat = Format070
 	// PreviousFormat is the format of the previous release. A server that cannot read it is rejected.
 	PreviousFormat = NewestFormat - 1
 )

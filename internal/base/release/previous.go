@@ -8,7 +8,7 @@ import (
 )
 
 // Previous is the release before Version, and the oldest that runs beside it.
-const Previous = "0.5.0"
+const Previous = "0.6.0"
 
 // IsBefore reports whether version is older than other. It is false if version is empty or invalid.
 func IsBefore(version, other string) bool {

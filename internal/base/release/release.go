@@ -4,7 +4,7 @@ package release
 import "regexp"
 
 // Version is the release version of Valise.
-const Version = "0.6.0"
+const Version = "0.7.0"
 
 var namePattern = regexp.MustCompile(`"release": *"([0-9][0-9A-Za-z.+-]{0,39})"`)
 
