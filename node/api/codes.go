@@ -12,6 +12,7 @@ const (
 	CodeNoHistory   = "no_history"   // a folder's state at that time is unknown
 	CodeSameContent = "same_content" // a message already has the replacement's content
 	CodeBlocked     = "blocked"      // data loss prevention keeps a file from outsiders
+	CodeUnscannable = "unscannable"  // the virus scanner cannot check all of an upload through a link
 )
 
 type codedError struct {

@@ -64,6 +64,8 @@ var (
 	ErrTooManyAttempts  = errors.New("too many incorrect passwords")
 
 	ErrUploadRejected = errkind.Invalidf("the virus scanner has rejected the file")
+	// ErrUploadUnscannable means that an upload is refused because the virus scanner cannot check all of it.
+	ErrUploadUnscannable = errkind.Invalidf("the virus scanner cannot check the file; it may be too large, encrypted, or an archive other than ZIP")
 
 	// ErrNoPreview means that a file cannot be shown in the requested form.
 	ErrNoPreview = errkind.Errorf(errkind.NotFound, "no preview available")
@@ -246,6 +248,7 @@ type UploadLink struct {
 	Instructions string    // of a file request; plain text
 	Expires      time.Time // zero: never
 	MaxBytes     int64     // for all uploaders together
+	MaxFileBytes int64     // the virus scanner's limit for each file; 0 if none applies
 	Full         bool      // a limit has been reached
 	Uploader     string    // the client's verified address, if any
 	LinkedFolder string    // the name of the linked folder, if the link serves it and the uploads go there
