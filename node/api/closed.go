@@ -17,7 +17,7 @@ type Closed struct {
 	Kind   string    `json:"kind"`
 	Owner  string    `json:"owner,omitempty"` // an address, or the name of a shared folder
 	Name   string    `json:"name"`            // a path, the names of a link's files, or the name of a setting
-	Reason string    `json:"reason"`          // "deleted", "missing", "readers", "content", "settings" or "undeleted"
+	Reason string    `json:"reason"`          // "deleted", "missing", "readers", "content", "settings", "undeleted" or "unrecorded"
 	Why    string    `json:"why"`             // the difference, in a sentence
 	Since  time.Time `json:"since"`
 	// Differences has the users and groups who would regain access to a file or folder, or the files that a link to a folder no longer

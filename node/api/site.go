@@ -76,7 +76,8 @@ type Exported struct {
 	Versions int      `json:"older_versions"`
 	Deleted  int      `json:"deleted_files,omitempty"` // in the trash
 	Messages int      `json:"messages"`
-	Written  int      `json:"written"` // items written by this run; the others already existed
+	Closed   int      `json:"closed,omitempty"` // those of the above that a restore has closed
+	Written  int      `json:"written"`          // items written by this run; the others already existed
 	Bytes    int64    `json:"bytes_written"`
 	Failed   int      `json:"failed"`
 	Problems []string `json:"problems"` // the first hundred

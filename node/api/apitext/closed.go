@@ -14,7 +14,8 @@ var closedReasons = map[string]i18n.Key{
 	"readers": "closed.why.readers",
 	"content": "closed.why.content",
 
-	"undeleted": "closed.why.undeleted",
+	"undeleted":  "closed.why.undeleted",
+	"unrecorded": "closed.why.unrecorded",
 }
 
 // ReopeningEffects says, in separate sentences, who would get what if a file, folder or link were reopened.

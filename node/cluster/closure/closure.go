@@ -33,12 +33,13 @@ type Reason string
 
 // The reasons.
 const (
-	Deleted      Reason = "deleted"   // permanently, as a whole or in some versions; only an operator can reopen it
-	Missing      Reason = "missing"   // the later state lacks it, or it is in the trash there
-	OtherReaders Reason = "readers"   // it was moved or restricted, so that someone has lost access
-	OlderContent Reason = "content"   // the later state no longer offers the restored content
-	Undeleted    Reason = "undeleted" // a Link would serve what an administrator has restored from the trash
-	OtherTerms   Reason = "settings"  // a link's settings differ, or the value of a Setting
+	Deleted      Reason = "deleted"    // permanently, as a whole or in some versions; only an operator can reopen it
+	Missing      Reason = "missing"    // the later state lacks it, or it is in the trash there
+	OtherReaders Reason = "readers"    // it was moved or restricted, so that someone has lost access
+	OlderContent Reason = "content"    // the later state no longer offers the restored content
+	Undeleted    Reason = "undeleted"  // a Link would serve what an administrator has restored from the trash
+	OtherTerms   Reason = "settings"   // a link's settings differ, or the value of a Setting
+	Unrecorded   Reason = "unrecorded" // the journal is too old to show whether anything has left the folder of a Link
 )
 
 // A Closure closes one subject.

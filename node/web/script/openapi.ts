@@ -361,7 +361,7 @@ export type Closed = {
   name: string
   /** an address, or the name of a shared folder */
   owner?: string
-  /** "deleted", "missing", "readers", "content", "settings" or "undeleted" */
+  /** "deleted", "missing", "readers", "content", "settings", "undeleted" or "unrecorded" */
   reason: string
   since: string
   /** the difference, in a sentence */
