@@ -17,7 +17,7 @@ const maxRanges = 16
 // serveBytes serves the content of an authorised file. http.ServeContent handles Range, If-Range, If-None-Match and
 // HEAD.
 func (g *Gateway) serveBytes(w http.ResponseWriter, r *http.Request, req linktypes.Request, opened *linktypes.Opened) {
-	if opened.Changed {
+	if !g.downloads.Admit(r, g.proxies.client(r).String(), opened.Root, opened.Changed) {
 		g.reject(w, r, cannotResume)
 		return
 	}

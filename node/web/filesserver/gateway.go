@@ -86,6 +86,7 @@ type Gateway struct {
 	pages           pages
 	buffers         sync.Pool // of *[]byte, largeBufferSize long
 	activeDownloads atomic.Int32
+	downloads       *web.Downloads
 	files           *fdpool.Limit
 	clicks          sync.Map // clickKey to a memoised func() (claim string, err error)
 
@@ -124,13 +125,14 @@ func New(c Config) (*Gateway, error) {
 	}
 
 	g := &Gateway{
-		config:   c,
-		log:      c.Logger,
-		hosts:    make(map[string]bool),
-		lang:     lang,
-		proxies:  c.TrustedProxies,
-		files:    cmp.Or(c.Files, fdpool.NewLimit(c.Reading)),
-		sameSite: http.NewCrossOriginProtection(),
+		config:    c,
+		downloads: web.NewDownloads(),
+		log:       c.Logger,
+		hosts:     make(map[string]bool),
+		lang:      lang,
+		proxies:   c.TrustedProxies,
+		files:     cmp.Or(c.Files, fdpool.NewLimit(c.Reading)),
+		sameSite:  http.NewCrossOriginProtection(),
 	}
 	if c.Partner != nil {
 		g.prefix = linktypes.PartnerPath(c.Partner.Name)

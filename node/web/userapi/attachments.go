@@ -122,7 +122,7 @@ func (s *userServer) get(w http.ResponseWriter, r *http.Request, c authtypes.Cal
 		return err
 	}
 	defer f.Close()
-	if f.Version > 1 && web.IsBlindDownloader(r) {
+	if !s.downloads.Admit(r, string(c.LogIn[:]), f.CID, f.Version > 1) {
 		return fmt.Errorf("%w: to resume a download, send If-Range or use the URL of a version", api.ErrChanged)
 	}
 	sendFile(w, r, f)

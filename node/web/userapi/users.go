@@ -48,6 +48,7 @@ type userServer struct {
 	Services
 	roles        RoleService
 	authenticate func(*http.Request) (authtypes.Caller, error)
+	downloads    *web.Downloads
 
 	// Tests of slow and stalled transfers replace these.
 	attachments attachments
@@ -61,6 +62,7 @@ func Mount(app web.App, services Services, roles RoleService, explain func(error
 		Services:     services,
 		roles:        roles,
 		authenticate: app.AuthenticateClient,
+		downloads:    web.NewDownloads(),
 		attachments:  folders.Attachments{Folders: services.Folders},
 		openVersion:  services.Folders.Version,
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/folders"
+	"github.com/valise-mail/valise/node/web"
 )
 
 func unauthenticated(*http.Request) (authtypes.Caller, error) {
@@ -22,6 +23,7 @@ func unauthenticated(*http.Request) (authtypes.Caller, error) {
 func newTestServer(authenticate func(*http.Request) (authtypes.Caller, error)) *userServer {
 	explain := func(err error) (detail, hint string) { return err.Error(), "" }
 	return &userServer{
+		downloads:    web.NewDownloads(),
 		Responder:    api.Responder{Explain: explain, Log: slog.New(slog.DiscardHandler)},
 		Services:     Services{Folders: &folders.Folders{}},
 		roles:        largeService{},

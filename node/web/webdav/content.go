@@ -55,7 +55,7 @@ func (r *request) get() error {
 		fmt.Fprintln(r.w, "This address is for WebDAV clients. In a browser, open /drive.")
 		return nil
 	}
-	if err := r.checkResume(); err != nil {
+	if err := r.checkResume(item); err != nil {
 		return err
 	}
 	content, err := r.Folders.Version(r.ctx, r.caller, item.ID, item.Version)

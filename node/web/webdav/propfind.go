@@ -48,6 +48,8 @@ func (r *request) propfind() error {
 		}
 	}
 
+	r.noteListing()
+
 	var requested resource
 	err = r.view(func(tx *folders.Tx, res resource) error {
 		if res.Folder && depth == infinity {

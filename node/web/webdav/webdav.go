@@ -28,6 +28,9 @@ type Server struct {
 	app        web.App
 	syncStarts *lru.Cache[[32]byte, uint64] // by token; see desktopsync.go
 	given      *givenVersions
+
+	downloads *web.Downloads
+	listers   *lru.Cache[[32]byte, struct{}] // by program; see resume.go
 }
 
 // A request is an authenticated WebDAV request.
@@ -60,6 +63,8 @@ func Mount(app web.App, s *Server) {
 	mux := app.Mux
 	s.syncStarts, _ = lru.New[[32]byte, uint64](maxSyncStarts) // fails only for a size below 1
 	s.given = newGivenVersions(maxGiven)
+	s.downloads = web.NewDownloads()
+	s.listers, _ = lru.New[[32]byte, struct{}](maxListers)
 	driveMethods := methods{
 		http.MethodOptions: {handle: func(r *request) error { options(r.w, r.Request); return nil }},
 		http.MethodGet:     {authz.Get, (*request).get},
