@@ -51,7 +51,9 @@ func TestResumeMustNameItsVersionOnceFileHasChanged(t *testing.T) {
 	wantResume(t, "a suffix", link, refused, "Range", "bytes=-3")
 	wantResume(t, "a second range", link, refused, "Range", "bytes=0-1,4-")
 	wantResume(t, "any version", link, refused, "If-Match", "*")
-	wantResume(t, "the start", link, resumed, "Range", "bytes=0-3")
+	wantResume(t, "the start", link, resumed, "Range", "bytes=0-3", "User-Agent", "Axel/2.17")
+	wantResume(t, "the next part", link, resumed, "Range", "bytes=4-7", "User-Agent", "Axel/2.17")
+	wantResume(t, "another program", link, refused)
 	wantResume(t, "If-Match", link, resumed, "If-Match", `"`+second.CID+`"`)
 	wantResume(t, "If-Range", link, resumed, "If-Range", `"`+second.CID+`"`)
 	wantResume(t, "an outdated If-Range", link, restarted, "If-Range", `"`+first.CID+`"`)
@@ -63,6 +65,7 @@ func TestResumeMustNameItsVersionOnceFileHasChanged(t *testing.T) {
 
 	ann.Save("", "offer.txt", "the first")
 	wantResume(t, "the first content again", link, refused)
+	wantResume(t, "the rest after a save", link, refused, "User-Agent", "Axel/2.17")
 	wantResume(t, "the button's URL for the second version", claimOfSecond, refused)
 	wantResume(t, "the second version in the URL", link+"?cid="+second.CID, refused)
 }
@@ -143,7 +146,7 @@ func TestResumeNoticesReplacedAttachment(t *testing.T) {
 	}
 }
 
-func TestCurlAndWgetDoNotResumeChangedFileOfLoggedInUser(t *testing.T) {
+func TestAPIAndWebDAVServeNewPartsButDoNotResumeChangedFile(t *testing.T) {
 	t.Parallel()
 	ann, _ := nodetest.DAVUser(t, nodetest.New(t), "ann")
 	const resume = "GET %s\nRange: bytes=2-\nUser-Agent: %s"
@@ -156,10 +159,21 @@ func TestCurlAndWgetDoNotResumeChangedFileOfLoggedInUser(t *testing.T) {
 	for _, path := range paths {
 		ann.Do(refused, resume, path, "curl/8.5.0")
 		ann.Do(refused, resume, path, "Wget/1.21.3")
-		ann.Do(resumed, resume, path, "rclone/v1.66.0")
+		ann.Do(refused, resume, path, "Python-urllib/3.11")
+		ann.Do(http.StatusOK, "GET %s\nUser-Agent: aria2/1.36.0", path)
+		ann.Do(refused, "GET %s\nRange: bytes=2-9\nUser-Agent: aria2/1.36.0", path)
+		ann.Do(resumed, "GET %s\nRange: bytes=0-3\nUser-Agent: Axel/2.17", path)
+		ann.Do(resumed, "GET %s\nRange: bytes=4-9\nUser-Agent: Axel/2.17", path).Has("second")
 		ann.Do(resumed, resume+"\nIf-Range: %s", path, "curl/8.5.0", ann.Do(http.StatusOK, "GET %s", path).Get("ETag"))
 	}
 	ann.Do(resumed, resume, paths[1]+"/versions/2", "curl/8.5.0")
+
+	// Programs that list folders read at any offset.
+	ann.Do(resumed, resume, "plan", "rclone/v1.66.0")
+	for program, want := range map[string]int{"Kodi/21": resumed, "curl/8.5.0": refused} {
+		ann.Do(http.StatusMultiStatus, "PROPFIND plan\nDepth: 0\nUser-Agent: %s", program)
+		ann.Do(want, resume, "plan", program)
+	}
 
 	nodetest.ApplyStep(t, ann.Client, api.DriveStep{Delete: first.ID})
 	nodetest.StoreText(t, ann.Client, "", "plan", "", "another file")
