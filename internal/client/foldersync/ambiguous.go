@@ -7,6 +7,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/foldersync/savenames"
 	"github.com/valise-mail/valise/internal/client/localfs"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
@@ -47,7 +48,9 @@ func (s *scanner) markAmbiguous() {
 	}
 
 	for _, old := range s.gone {
-		mayBeOld := func(id itemID) bool { return id != old.ID && !isBackupName(homeOf(old).Name, s.Get(id).On[local].Name) }
+		mayBeOld := func(id itemID) bool {
+			return id != old.ID && !savenames.IsBackup(homeOf(old).Name, s.Get(id).On[local].Name)
+		}
 		if slices.ContainsFunc(clues(old), func(clue localfs.Stamp) bool { return slices.ContainsFunc(byClue[clue], mayBeOld) }) {
 			s.change(old.ID, func(item *syncItem) { item.Disk.Ambiguous = item.Has(remote) })
 		}

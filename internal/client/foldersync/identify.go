@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/foldersync/savenames"
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
@@ -223,7 +224,7 @@ func (s *scanner) hasLeft(item syncItem) bool {
 
 // isBackup reports whether a file's move is part of a save. A backup never crosses the boundary of a shared folder.
 func (s *scanner) isBackup(from, to place) bool {
-	if !isBackupName(from.Name, to.Name) {
+	if !savenames.IsBackup(from.Name, to.Name) {
 		return false
 	}
 	return !s.reachable(from.Parent) || !s.reachable(to.Parent) ||

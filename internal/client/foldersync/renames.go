@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/foldersync/savenames"
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
@@ -110,7 +111,7 @@ func (s *scanner) documentOf(backup, home place) place {
 	for end := strings.LastIndexAny(name, ".~"); end > 0; end = strings.LastIndexAny(name[:end], ".~") {
 		for _, candidate := range []string{name[:end], name[:end] + path.Ext(home.Name)} { // plan.odt.bak or plan.bak
 			where := place{Parent: backup.Parent, Name: candidate}
-			if where == home || s.hasNewFile(where) && isBackupName(candidate, name) {
+			if where == home || s.hasNewFile(where) && savenames.IsBackup(candidate, name) {
 				return where
 			}
 		}

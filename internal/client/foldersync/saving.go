@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
+	"github.com/valise-mail/valise/internal/client/foldersync/savenames"
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
@@ -15,7 +16,7 @@ import (
 // take long. This file keeps the steps in between from being synced, and keeps the document's name free meanwhile.
 
 // maxSaveTime is how long a file may have a backup's name before that counts as a rename, unless it has a lock file.
-const maxSaveTime = time.Minute
+const maxSaveTime = savenames.MaxSaveTime
 
 // fileBeingSavedIn returns the name of a file in a folder that has been set aside, or "".
 func (e *engine) fileBeingSavedIn(folder itemID) string {
@@ -33,7 +34,7 @@ func (s *scanner) noteSetAside(renames []localfs.Rename) {
 		maps.DeleteFunc(s.setAside, func(_ localfs.Event, at time.Time) bool { return time.Since(at) > maxSaveTime })
 	}
 	for _, r := range renames {
-		if isBackupName(r.From.Name, r.To.Name) {
+		if savenames.IsBackup(r.From.Name, r.To.Name) {
 			s.setAside[r.From] = time.Now()
 		}
 	}
@@ -91,7 +92,7 @@ func (e *engine) awaitSave(id itemID) bool {
 			e.delays[id] = e.delays[successor.ID]
 			return true
 		}
-	case !item.Folder && item.Has(local) && item.On[local].Name != item.Synced.Name && temporaryName.MatchString(item.On[local].Name):
+	case !item.Folder && item.Has(local) && item.On[local].Name != item.Synced.Name && savenames.IsTemporary(item.On[local].Name):
 		// It is new, or it was moved out of a shared folder just before the save, and so claims no name.
 		return e.awaitRename(item)
 	}
@@ -136,7 +137,7 @@ func (e *engine) awaitReturn(item syncItem) bool {
 		return true
 	}
 	// The document may have been renamed before this save, so that its lock file has another name.
-	if temporaryName.MatchString(item.On[local].Name) && item.Has(local) && e.awaitRename(item) {
+	if savenames.IsTemporary(item.On[local].Name) && item.Has(local) && e.awaitRename(item) {
 		return true
 	}
 

@@ -1,17 +1,23 @@
-package foldersync
+// Package savenames tells the steps of a save from a user's renames, for sync, the mount and WebDAV. Many programs save
+// by writing a temporary file, setting the document aside under a backup's name, and renaming the temporary file.
+package savenames
 
 import (
 	"path"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 )
 
+// MaxSaveTime is how long a document's name may be free before the next file of that name is another document.
+const MaxSaveTime = time.Minute
+
 const backupWord = `(bak|backup|bk|bkp|old|orig|prev|sav|save|tmp|temp|wbk|xlk|skb)`
 
 var (
-	// temporaryName matches the usual temporary files that are not ignored. Excel's have eight hexadecimal digits.
+	// temporaryName matches the usual temporary files. Excel's have eight hexadecimal digits.
 	temporaryName = regexp.MustCompile(`(?i:\.te?mp)$|^[\dA-F]{8}$`)
 	// backupName matches the names with a backup's extension, and the backups of CorelDRAW and Revit.
 	backupName = regexp.MustCompile(`(?i)\.` + backupWord + `\d*$|^backup_of_.*\.cdr$|\.\d{4}\.r(vt|fa)$`)
@@ -19,9 +25,12 @@ var (
 	backupSuffix = regexp.MustCompile(`(?i)^([._~-]*\d{1,3}~?|[._~-]+(jb_|sb-|` + backupWord + `).*|~.*)$`)
 )
 
-// isBackupName reports whether a program may give a document this name while it saves a new version. Any other name
+// IsTemporary reports whether name is one of the usual temporary files that sync does not ignore.
+func IsTemporary(name string) bool { return temporaryName.MatchString(name) }
+
+// IsBackup reports whether a program may give a document this name while it saves a new version. Any other name
 // is the user's choice. In doubt it returns false, because the document's links then keep their content.
-func isBackupName(document, name string) bool {
+func IsBackup(document, name string) bool {
 	extension := path.Ext(document)
 	isMarked := func(name string) bool {
 		isNumber := strings.Trim(name, "0123456789") == "" // a date or an invoice number

@@ -1,4 +1,4 @@
-package foldersync
+package savenames
 
 import "testing"
 
@@ -28,12 +28,12 @@ func TestBackupNamesAreToldFromRenames(t *testing.T) {
 		"A1B2C100":     {renames: []string{"sums.xlsx", "A1B2C101"}},
 	} {
 		for _, name := range test.backups {
-			if !isBackupName(document, name) {
+			if !IsBackup(document, name) {
 				t.Errorf("%q counts as a new name of %q, want a backup", name, document)
 			}
 		}
 		for _, name := range test.renames {
-			if isBackupName(document, name) {
+			if IsBackup(document, name) {
 				t.Errorf("%q counts as a backup of %q, want a new name", name, document)
 			}
 		}
