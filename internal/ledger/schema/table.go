@@ -181,6 +181,7 @@ var table = map[string][]Kind{
 	"node/drive/drivetree": {
 		{"nidm", Restored, Compared, "merge of two accounts"},
 		{"nidp", Restored, Ignored, "account in an unfinished merge"},
+		{"nzd", Dropped, Ignored, "file that has left its name during a save"},
 		{"nzm", Dropped, Ignored, "history mark"},
 		{"nzo", Dropped, Ignored, "oldest history mark"},
 		{"nzr", Dropped, Ignored, "declared rollback"},

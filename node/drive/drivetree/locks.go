@@ -82,6 +82,8 @@ type Lock struct {
 	// Holder is ByHand, the name of a sync client, or empty for a WebDAV client. Only a sync client's lock has a Lease.
 	Holder string `cbor:"10,keyasint,omitempty"`
 	Lease  int64  `cbor:"11,keyasint,omitempty"`
+	// Carried means that the lock has outlasted a MOVE or DELETE during a save, so its WebDAV client may think that it has ended.
+	Carried bool `cbor:"12,keyasint,omitempty"`
 	replication.Unknown
 }
 

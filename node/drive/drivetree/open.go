@@ -66,10 +66,10 @@ func OpenBy(tx authz.Reader, file authz.FileID, now time.Time) (accounts []authz
 	return accounts
 }
 
-// ExpiredKeys returns the keys of open marks, edits, locks and leases that expired at least an hour ago, and so are not about
-// to be renewed.
+// ExpiredKeys returns the keys of open marks, edits, locks, leases and departures that expired at least an hour ago, and so are
+// not about to be renewed.
 func ExpiredKeys(tx authz.Reader, now time.Time) (keys [][]byte) {
-	for _, kind := range [][]byte{openKeys, editKeys, lockKeys, lockedFileKeys, leaseKeys} {
+	for _, kind := range [][]byte{openKeys, editKeys, lockKeys, lockedFileKeys, leaseKeys, departureKeys} {
 		for key, value := range tx.Scan(kind, replication.PrefixEnd(kind)) {
 			if !unexpired(value, now.Add(-time.Hour)) {
 				keys = append(keys, bytes.Clone(key))
