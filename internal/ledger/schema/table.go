@@ -125,6 +125,9 @@ var table = map[string][]Kind{
 	"node/drive/folders": {
 		{"ng", Dropped, Ignored, "warning about expiring files"},
 	},
+	"node/drive/treecheck": {
+		{"nin", Restored, Ignored, "pending notice about returned orphans"},
+	},
 	"node/fileimport": {
 		{"nii", Restored, Ignored, "imported file or folder"},
 	},
@@ -191,6 +194,7 @@ var table = map[string][]Kind{
 		{"tP", Restored, Ignored, "backlog of such a move"},
 		{"tN", Restored, Compared, "nested folders by parent"},
 		{"tO", Restored, Restriction, "folder that forbids links for outsiders"},
+		{"tR", Restored, Ignored, "count of returned orphans"},
 		{"tY", Restored, Ignored, "progress of a handover in the trash"},
 		{"ta", Restored, Ignored, "WebDAV properties"},
 		{"tb", Restored, Compared, "shared folders by group"},

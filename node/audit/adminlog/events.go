@@ -18,6 +18,7 @@ const (
 	FolderRewound      = "folder.rewound"  // a folder was restored to the time given in the outcome
 	FileRestored       = "file.restored"   // a file was restored from a backup
 	FileRecovered      = "file.recovered"  // permanently deleted content was restored from a backup
+	FileReturned       = "file.returned"   // a file or folder that was in no folder was put into one
 	FileInfected       = "file.infected"   // an upload was rejected because it contains a virus
 	FileUnscanned      = "file.unscanned"  // an upload was not fully scanned, and was rejected or let through
 	FileBlocked        = "file.blocked"    // data loss prevention kept a file from outsiders

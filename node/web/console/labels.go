@@ -22,6 +22,7 @@ var eventMessages = map[string]i18n.Key{
 	"folder.shared":            "audit.event.folder.shared",
 	"file.recovered":           "audit.event.file.recovered",
 	"file.restored":            "audit.event.file.restored",
+	"file.returned":            "audit.event.file.returned",
 	"file.downloaded":          "audit.event.file.downloaded",
 	"file.copied":              "audit.event.file.copied",
 	"file.deleted":             "audit.event.file.deleted",
