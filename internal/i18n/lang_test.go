@@ -47,7 +47,15 @@ func TestOnlyOperatorsSeeTheConsolesMessages(t *testing.T) {
 func TestEveryLanguageHasEveryMessageThatRecipientsSee(t *testing.T) {
 	t.Parallel()
 	required := English.Messages("recipient.", "mail.", "format.", "footer.", "chat.", "error.server_busy")
-	for key := range English.Messages("mail.lost.", "mail.admin_change.", "mail.lock.", "mail.code.add_email.", "mail.code.confirm.") { // in the web app's language
+	inTheAppsLanguage := English.Messages(
+		"mail.admin_change.",
+		"mail.code.add_email.",
+		"mail.code.confirm.",
+		"mail.lock.",
+		"mail.login_change.",
+		"mail.lost.",
+	)
+	for key := range inTheAppsLanguage {
 		delete(required, key)
 	}
 	for _, ref := range findReferences(t) {

@@ -243,6 +243,9 @@ var table = map[string][]Kind{
 	"node/slim/slimowner": {
 		{"nio", Restored, Compared, "owner of a slimmed mailbox"},
 	},
+	"node/accounts/loginchanges": {
+		{"nyl", Dropped, Ignored, "pending notice about changed login methods"},
+	},
 	"node/accounts/invitations": {
 		{"nsi", Dropped, Ignored, "progress of inviting many users"},
 	},
