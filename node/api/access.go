@@ -145,4 +145,6 @@ type AccessChange struct {
 	// up to 1,000 messages that still offer the version that was sent of an overwritten file, each as one of its links
 	// with the recipients of all
 	Mailed []AccessLink `json:"mailed,omitempty"`
+	// the locks that end because their holders can no longer edit the files
+	EndedLocks []FileLock `json:"ended_locks,omitempty"`
 }

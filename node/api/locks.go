@@ -1,11 +1,16 @@
 package api
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"github.com/valise-mail/valise/internal/base/errkind"
+)
 
 // A FileLock says who has locked a file. The file is then read-only for everyone else.
 type FileLock struct {
 	File  string    `json:"file"`           // its id
-	Path  string    `json:"path,omitempty"` // only in the list of locks
+	Path  string    `json:"path,omitempty"` // absent in the change feed and for a single file
 	By    string    `json:"by,omitempty"`   // the user's address; absent if the file is not locked
 	Since time.Time `json:"since,omitzero"`
 	Own   bool      `json:"own,omitempty"` // the user is the caller
@@ -23,6 +28,25 @@ type LockHolder struct {
 type FileLocks struct {
 	Locks []FileLock `json:"locks"`
 }
+
+// A LockedError refuses a change because of other users' locks.
+type LockedError struct {
+	Locks []FileLock // those on files that the caller can see, with their paths
+}
+
+func (e *LockedError) Error() string {
+	if len(e.Locks) == 0 {
+		return "someone else has locked a file in a subfolder that you cannot open"
+	}
+	text := fmt.Sprintf("%q is locked by %s", e.Locks[0].Path, e.Locks[0].By)
+	if len(e.Locks) > 1 {
+		text += ", and other files are locked too"
+	}
+	return text
+}
+
+// Unwrap returns the kind of the error.
+func (e *LockedError) Unwrap() error { return errkind.Locked }
 
 // A LockRequest locks or unlocks a file.
 type LockRequest struct {

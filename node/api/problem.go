@@ -11,6 +11,8 @@ type Problem struct {
 	Code string `json:"code,omitempty"`
 	// Slimmed is set if a deletion was rejected because these messages depend on it.
 	Slimmed *SlimmedMail `json:"slimmed,omitempty"`
+	// Locks has up to 100 of the locks that a change would have to break first.
+	Locks []FileLock `json:"locks,omitempty"`
 }
 
 func (p *Problem) Error() string {

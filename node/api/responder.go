@@ -47,6 +47,9 @@ func (s Responder) NewProblem(status int, err error) *Problem {
 	if onlyCopy, ok := errors.AsType[*OnlyCopyError](err); ok {
 		problem.Slimmed = &onlyCopy.Mail
 	}
+	if locked, ok := errors.AsType[*LockedError](err); ok {
+		problem.Locks = locked.Locks
+	}
 	if errors.Is(err, ErrDamaged) {
 		problem.Title = TitleDamaged
 	}

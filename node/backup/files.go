@@ -529,6 +529,9 @@ func (f *fileRestorer) addVersion(
 			return err
 		}
 	}
+	if err := drivetree.OverrideLocks(tx, id, now); err != nil {
+		return err
+	}
 	_, err := filerecords.Replace(tx, f.targetDrive, id, c, now)
 	return err
 }

@@ -164,6 +164,9 @@ func (f *newFile) commit(tx *replication.Tx) error {
 	if t.drive != f.drive {
 		return errors.New("its folder was shared or moved during the upload")
 	}
+	if len(drivetree.FileLocks(tx, t.existing.Resource(), f.actor.At)) > 0 {
+		return errLocked
+	}
 	content := &f.uploaded.Content
 	if !filerecords.Stores(tx, t.drive, content.Root) {
 		if err := blobs.EnforceQuota(tx, t.drive); err != nil {

@@ -174,6 +174,7 @@ var (
 	errKeptDeleted   = refusal{importtypes.Unchanged, "deleted in Valise, or moved to another drive"}
 	errDeleted       = refusal{importtypes.Conflict, "changed in the source, but deleted in Valise or moved to another drive"}
 	errEdited        = refusal{importtypes.Conflict, "changed both in the source and in Valise"}
+	errLocked        = refusal{importtypes.Conflict, "changed in the source, but locked in Valise"}
 	errFolderDeleted = refusal{importtypes.Conflict, "new, but its folder was deleted in Valise or moved to another drive"}
 	errElsewhere     = refusal{importtypes.Conflict, "belongs in another folder now, but was moved in Valise; check who can open it"}
 	errMisplaced     = refusal{importtypes.Conflict, "belongs in another folder now, because its permissions or the plan have changed"}

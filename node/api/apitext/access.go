@@ -37,6 +37,11 @@ func AccessWarnings(c api.AccessChange) (warnings []string) {
 	add("this removes access for %s", members(c.Lost), 0)
 	add("this removes access through %s", links(c.Lost), c.Lost.More)
 	add("access remains, without later changes, through %s", links(api.Audience{Links: c.Pinned}), 0)
+	var locks []string
+	for _, l := range c.EndedLocks {
+		locks = append(locks, fmt.Sprintf("%q by %s", l.Path, l.By))
+	}
+	add("this ends the lock on %s", locks, 0)
 	for _, o := range c.Omitted {
 		warnings = append(warnings, Omission(o))
 	}

@@ -1,7 +1,11 @@
 package drivetree
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -96,6 +100,15 @@ func (l IndexedLock) ChangeIndex(tx *replication.Tx) uint64 {
 	return tx.ChangeIndex(lockedFileKey(l.File))
 }
 
+// Mark returns a number that changes with the file's locks, and is 0 while it has none.
+func (l IndexedLock) Mark(tx *replication.Tx) uint64 {
+	if !l.IsLocked {
+		return 0
+	}
+	hash := sha256.Sum256(fmt.Append(nil, l.File.ID, " ", l.ChangeIndex(tx)))
+	return binary.BigEndian.Uint64(hash[:])
+}
+
 // HasEnded reports whether the entry still counts a file as locked that has lost its locks, or has left the drive.
 func (l IndexedLock) HasEnded(tx authz.Reader, now time.Time) bool {
 	if !l.IsLocked {
@@ -105,20 +118,139 @@ func (l IndexedLock) HasEnded(tx authz.Reader, now time.Time) bool {
 	return err != nil || loc.Drive != string(l.File.Drive) || len(FileLocks(tx, l.File, now)) == 0
 }
 
-// SweepLocks records that an entry has ended, if it has. The file's locks then do not return with a right, or from the trash.
-func SweepLocks(tx authz.ReadWriter, l IndexedLock, now time.Time) {
+// SweepLocks records that an entry has ended, if it has, and tells the holder. The file's locks then do not return with a right,
+// or from the trash.
+func SweepLocks(tx authz.ReadWriter, l IndexedLock, now time.Time) error {
 	if !l.HasEnded(tx, now) {
-		return
+		return nil
 	}
 	putLockedFile(tx, l.File, false /* isLocked */, now)
 	if loc, err := loadLocation(tx, l.File.ID); err == nil && loc.Drive != string(l.File.Drive) {
-		return
+		return nil
 	}
 	for key, value := range tx.Scan(l.File.lockPrefix(), replication.PrefixEnd(l.File.lockPrefix())) {
-		if lock, _ := decodeLock(tx, l.File, value, now); !lock.Shared {
-			tx.Delete(key)
+		lock, _ := decodeLock(tx, l.File, value, now)
+		if lock.Shared {
+			continue
+		}
+		tx.Delete(key)
+		if err := tellIfTakenAway(tx, lock, now); err != nil {
+			return err
 		}
 	}
+	return nil
+}
+
+// tellIfTakenAway is called for a lock that is no longer valid. It tells the holder, unless the lock has lapsed or they have
+// deleted the file themselves.
+func tellIfTakenAway(tx authz.ReadWriter, l Lock, now time.Time) error {
+	hasExpired := l.Account == "" // decodeLock has not decoded it
+	if hasExpired || l.Shared || !l.isHeld(tx, now) {
+		return nil
+	}
+	file, err := FindAny(tx, l.On.ID)
+	if errors.Is(err, ErrNotFound) { // a permanent deletion has told the holder
+		return nil
+	}
+	if err != nil || file.Folder {
+		return err
+	}
+	if trashed := TrashedAncestor(tx, file.ID); trashed != "" {
+		deleted, err := FindAny(tx, trashed)
+		if err != nil || cmp.Or(deleted.DeletedBy, deleted.Drive) == l.Account {
+			return err
+		}
+	}
+	return TellLockEnded(tx, l.Account, file, now)
+}
+
+// TellLockEnded queues an email for the holder of a lock on a file.
+func TellLockEnded(tx authz.ReadWriter, holder authz.AccountID, file Entry, now time.Time) error {
+	for mailbox, err := range authz.Mailboxes(tx, holder) {
+		if err == nil {
+			QueueNotice(tx, Notice{Drive: authz.AccountID(file.ID), To: mailbox.Address, At: now, Topic: TopicLockEnded, Name: file.Name})
+		}
+		return err
+	}
+	return nil
+}
+
+// OverrideLocks ends the locks on a file that an operator replaces, and tells their holder.
+func OverrideLocks(tx authz.ReadWriter, id authz.FileID, now time.Time) error {
+	file, err := FindAny(tx, id)
+	if errors.Is(err, ErrNotFound) { // a new attachment has no entry, and so no locks
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, l := range FileLocks(tx, file.Resource(), now) {
+		Unlock(tx, l, now)
+		if err := TellLockEnded(tx, l.Account, file, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// FileLocksWithin returns the FileLocks of a file, or of all files that move with a folder. Its transaction conflicts with a new
+// lock and, through NoteMoveOfLocks, with a locked file that is moved into the folder.
+func FileLocksWithin(tx authz.Reader, e Entry, now time.Time) (locks []Lock, _ error) {
+	top := e.Resource()
+	if !e.Folder {
+		return FileLocks(tx, top, now), nil
+	}
+	index, err := ReadAll(tx, func(tx authz.Reader) (index []IndexedLock, _ error) {
+		if e.Shared == "" {
+			index = IndexedLocks(tx, e.Drive)
+		}
+		for _, drive := range SharedWithin(tx, e) {
+			index = append(index, IndexedLocks(tx, drive)...)
+		}
+		return index, nil
+	})
+	if err != nil || len(index) == 0 {
+		return nil, err
+	}
+
+	err = locateLocks(tx, func(tx authz.Reader) {
+		for _, l := range index {
+			if !l.IsLocked {
+				continue
+			}
+			above := l.File.Ancestors(tx) // none if the file has left the drive
+			if slices.Contains(above, top) || l.File.Drive != e.Drive && len(above) > 0 {
+				locks = append(locks, FileLocks(tx, l.File, now)...)
+			}
+		}
+	})
+	return locks, err
+}
+
+// locateLocks runs read without conflict detection, because the folders above thousands of locks do not fit into a transaction.
+// The caller has scanned the locks with it, and that covers their places too: see NoteMoveOfLocks.
+func locateLocks(tx authz.Reader, read func(authz.Reader)) error {
+	ledger, ok := tx.(interface {
+		DryRun(func(*replication.Tx) error) error
+	})
+	if !ok {
+		read(tx)
+		return nil
+	}
+	return ledger.DryRun(func(unchecked *replication.Tx) error {
+		read(unchecked)
+		return nil
+	})
+}
+
+// NoteMoveOfLocks must be called when an entry moves to another folder. If a lock moves with it, it rewrites the index, so that
+// a concurrent FileLocksWithin of the new folder conflicts.
+func NoteMoveOfLocks(tx authz.ReadWriter, e Entry, now time.Time) error {
+	locks, err := FileLocksWithin(tx, e, now)
+	if len(locks) > 0 {
+		putLockedFile(tx, locks[0].On, true /* isLocked */, now)
+	}
+	return err
 }
 
 // A lease shows that a computer is still running. Its value is the expiry and the start, both in 8 bytes.

@@ -111,6 +111,9 @@ func PutLock(tx authz.ReadWriter, l Lock, now time.Time) error {
 		switch existing, isValid := decodeLock(tx, l.On, value, now); {
 		case !isValid:
 			tx.Delete(key)
+			if err := tellIfTakenAway(tx, existing, now); err != nil {
+				return err
+			}
 		case bytes.Equal(key, ownKey):
 			l.Since, isNew = cmp.Or(existing.Since, l.Since), existing.Lease != l.Lease
 		default:
@@ -149,11 +152,19 @@ func decodeLock(tx authz.Reader, on Resource, value []byte, now time.Time) (l Lo
 	if !isLasting(value) {
 		l.Until = time.Unix(int64(binary.BigEndian.Uint64(value)), 0)
 	}
+	return l, l.isHeld(tx, now) && ContentRight(tx, l.Account, on) >= Write
+}
+
+// isHeld reports whether the account, the login and the lease of an unexpired lock are still in force.
+func (l Lock) isHeld(tx authz.Reader, now time.Time) bool {
 	account, err := authz.LoadAccount(tx, l.Account)
 	hasLogIn := l.Holder == ByHand || authz.HasLogIn(tx, l.Account, l.LogIn)
 	hasLease := l.Lease == 0 || l.Lease == LeaseOf(tx, l.LogIn, now)
-	return l, err == nil && account.CanLogIn() && hasLogIn && hasLease && ContentRight(tx, l.Account, on) >= Write
+	return err == nil && account.CanLogIn() && hasLogIn && hasLease
 }
+
+// IsByPath reports whether the holder's program knows the file only by its path, as a WebDAV client does.
+func (l Lock) IsByPath() bool { return l.Holder == "" && !l.ByEdit }
 
 // LocksOn returns the valid locks on a resource itself.
 func LocksOn(tx authz.Reader, r Resource, now time.Time) (locks []Lock) {
@@ -177,6 +188,24 @@ func LocksOver(tx authz.Reader, r Resource, now time.Time) []Lock {
 		}
 	}
 	return locks
+}
+
+// LockByToken finds an account's lock on a file or folder, wherever that is now. It needs a read-only transaction.
+func LockByToken(tx authz.Reader, account authz.AccountID, token string, now time.Time) (_ Lock, found bool) {
+	for key, value := range tx.Scan(lockKeys, replication.PrefixEnd(lockKeys)) {
+		id, keyToken, _ := bytes.Cut(key[len(lockKeys):], []byte{0})
+		if string(keyToken) != token {
+			continue
+		}
+		e, err := FindAny(tx, authz.FileID(id))
+		if err != nil {
+			continue
+		}
+		if l, isValid := decodeLock(tx, e.Resource(), value, now); isValid && l.Account == account {
+			return l, true
+		}
+	}
+	return Lock{}, false
 }
 
 // LocksBelow returns the locks on a folder's descendants. It scans all locks in the ledger, so it needs a read-only

@@ -19,6 +19,7 @@ type Notice struct {
 	// Topic is set if it is about an administrator's change instead. About is the user whom that concerns, if any.
 	Topic string
 	About authz.AccountID
+	Name  string // with TopicLockEnded: of the file, which the user may no longer find
 }
 
 func (n Notice) key() []byte {
@@ -30,11 +31,13 @@ func (n Notice) key() []byte {
 }
 
 // IsAboutLock reports whether the notice is for the holder of a file's lock.
-func (n Notice) IsAboutLock() bool { return n.Topic == TopicLockBroken || n.Topic == TopicLockConflict }
+func (n Notice) IsAboutLock() bool {
+	return n.Topic == TopicLockBroken || n.Topic == TopicLockConflict || n.Topic == TopicLockEnded
+}
 
 // QueueNotice stores a notice for delivery.
 func QueueNotice(tx authz.Writer, n Notice) {
-	tx.Put(n.key(), encode(record{By: string(n.By), At: n.At}))
+	tx.Put(n.key(), encode(record{By: string(n.By), At: n.At, Name: n.Name}))
 }
 
 // DeleteNotice removes a notice from the queue.
@@ -57,6 +60,7 @@ func PendingNotices(tx authz.Reader) (notices []Notice, err error) {
 			At:    r.At,
 			Topic: string(topic),
 			About: authz.AccountID(about),
+			Name:  r.Name,
 		})
 	}
 	return notices, nil
@@ -70,7 +74,8 @@ const (
 	TopicUndeleted    = "undeleted"
 	TopicHandover     = "handover"
 
-	// With these, Notice.Drive is a file, and a colleague has caused the notice.
+	// With these, Notice.Drive is a file that the user had locked.
 	TopicLockBroken   = "broken"
 	TopicLockConflict = "conflict"
+	TopicLockEnded    = "ended"
 )

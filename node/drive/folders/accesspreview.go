@@ -35,6 +35,7 @@ type preview struct {
 	moved       map[authz.FileID]bool // the entries whose records the action has changed
 	incomplete  bool
 	isConverted bool // a folder has become a shared one
+	endedLocks  []api.FileLock
 }
 
 // PreviewAccess reports who would gain or lose access through an action.
@@ -60,6 +61,12 @@ func (f *Folders) PreviewAccess(
 			p.after.transferLimit = 2 * maxImpactFiles
 			if err := p.run(action); err != nil {
 				return err
+			}
+			if action.Member != nil || action.Restricted != nil { // a lock stops the other actions that would end it
+				p.endedLocks, err = p.findEndedLocks()
+				if err != nil {
+					return err
+				}
 			}
 			result, err = p.describe()
 			return err
@@ -261,7 +268,7 @@ func (p *preview) rewind(folder authz.FileID, at time.Time) error {
 	if err != nil {
 		return err
 	}
-	changed, err := past.planRewind(folder)
+	changed, err := past.planRewind(folder, p.before.Now)
 	if err != nil {
 		return err
 	}
@@ -348,6 +355,27 @@ func (p *preview) changeMember(folder authz.AccountID, m api.FolderMember) error
 	clear(p.change.Gained.Members)
 	clear(p.change.Lost.Members)
 	return nil
+}
+
+// findEndedLocks returns the other users' locks that the action has made invalid.
+func (p *preview) findEndedLocks() ([]api.FileLock, error) {
+	var ended []drivetree.Lock
+	for _, drive := range p.before.view.Drives() {
+		for _, indexed := range drivetree.IndexedLocks(p.before, drive) {
+			locks := drivetree.FileLocks(p.before, indexed.File, p.before.Now)
+			if len(locks) == 0 || locks[0].Account == p.before.caller.Account {
+				continue
+			}
+			file, err := drivetree.FindAny(p.after, indexed.File.ID)
+			if err != nil {
+				return nil, err
+			}
+			if len(drivetree.FileLocks(p.after, file.Resource(), p.after.Now)) == 0 {
+				ended = append(ended, locks[0])
+			}
+		}
+	}
+	return p.before.view.DescribeLocks(ended)
 }
 
 func (p *preview) limit(entries []drivetree.Entry) []drivetree.Entry {
@@ -442,6 +470,7 @@ func (p *preview) describe() (result api.AccessChange, err error) {
 	result.Omitted = after.DescribeOmissions(p.change.Omissions)
 	result.Kept = len(p.change.Kept)
 	result.Incomplete = p.incomplete
+	result.EndedLocks = p.endedLocks
 	result.Warnings = apitext.AccessWarnings(result)
 	return result, cmp.Or(err, pinnedErr)
 }

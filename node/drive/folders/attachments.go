@@ -154,7 +154,7 @@ func (a Admin) putVersion(
 	if err != nil {
 		return api.PutDone{}, err
 	}
-	file, uploaded, err := a.Folders.Replace(ctx, conditional, account, target.File, mediaTypeOf(r.Name), content)
+	file, uploaded, err := a.Folders.Replace(ctx, conditional, account, target.File, mediaTypeOf(r.Name), content, true)
 	if err != nil {
 		return api.PutDone{}, err
 	}
@@ -166,7 +166,7 @@ func (a Admin) putVersion(
 	}
 	if r.Everywhere {
 		for _, other := range target.SameContentFiles {
-			_, err := a.Folders.addVersion(ctx, a.Operator, account, other, &uploaded)
+			_, err := a.Folders.addVersion(ctx, a.Operator, account, other, &uploaded, true)
 			if err == nil {
 				err = a.Folders.Links.UpdatePinned(ctx, account, other, uploaded.Content.Root)
 			}
@@ -190,7 +190,7 @@ func (a Admin) putVersion(
 // Replace stores content as the newest version of one of the account's files. Unlike the versions that Store adds, it
 // is never pruned.
 func (f *Folders) Replace(
-	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, mediaType string, content io.Reader,
+	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, mediaType string, content io.Reader, force bool,
 ) (file filerecords.File, uploaded blobs.PlacedContent, err error) {
 	err = f.Cluster.ViewFresh(ctx, filerecords.ErrNoFile, func(tx *replication.Tx) (err error) {
 		file, _, err = ownFile(tx, account, id)
@@ -203,26 +203,30 @@ func (f *Folders) Replace(
 	if err != nil {
 		return file, uploaded, err
 	}
-	file, err = f.addVersion(ctx, actor, account, id, &uploaded)
+	file, err = f.addVersion(ctx, actor, account, id, &uploaded, force)
 	if err == nil {
 		f.Blobs.CountUnrecorded(account, -uploaded.Content.Size)
 	}
 	return file, uploaded, err
 }
 
-// addVersion makes uploaded content the newest version of a file. One upload can be added to several files.
+// addVersion makes uploaded content the newest version of a file. One upload can be added to several files. With force, an
+// operator overrides a lock.
 func (f *Folders) addVersion(
-	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, uploaded *blobs.PlacedContent,
+	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, uploaded *blobs.PlacedContent, force bool,
 ) (file filerecords.File, err error) {
 	now := f.Cluster.Now()
 	err = f.record(ctx, account, account, uploaded, func(tx *replication.Tx) (err error) {
 		if err := cmp.Or(actor.Session.Check(tx), checkNotClosed(tx, actor, id, drivetree.Write)); err != nil {
 			return err
 		}
-		if e, err := drivetree.FindAny(tx, id); err == nil && actor.By != "" { // no lock stops an operator
-			if err := (driveview.View{Tx: tx, Account: actor.By}).RequireUnlocked(e, now); err != nil {
+		if force && actor.By == "" {
+			if err := drivetree.OverrideLocks(tx, id, now); err != nil {
 				return err
 			}
+		}
+		if err := requireUnlockedFor(tx, actor, id, now); err != nil {
+			return err
 		}
 		if err := chargeQuota(tx, account, uploaded.Content.Root); err != nil {
 			return err

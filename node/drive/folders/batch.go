@@ -179,11 +179,14 @@ func (tx *Tx) applyStep(s api.DriveStep, ids []authz.FileID, actor drivetree.Act
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
-	switch {
-	case s.Copy != "":
+	if s.Copy != "" {
 		tx.noteCopy(target.ID, cmp.Or(s.Version, target.Version))
 		return copyFile(tx.Tx, target, s, destDrive, folder, ids[0], actor)
-	case destDrive == target.Drive:
+	}
+	if err := tx.prepareMove(target.Entry, destDrive, folder); err != nil {
+		return drivetree.Entry{}, err
+	}
+	if destDrive == target.Drive {
 		return filerecords.Move(tx, destDrive, target.ID, folder, s.Name, actor)
 	}
 	return tx.transfer(target.Entry, drivetree.Resource{Drive: destDrive, ID: folder}, s.Name, ids[0])
@@ -194,8 +197,8 @@ func (tx *Tx) checkStep(s api.DriveStep, target driveview.Entry) error {
 	switch err := checkVersionAndRight(tx.view, s, target); {
 	case err != nil || s.Copy != "":
 		return err
-	case s.Delete != "" && target.Folder:
-		return tx.requireNoLockWithin(target.Entry)
+	case s.Delete != "":
+		return tx.view.RequireDeletable(target.Entry, tx.Now)
 	}
 	return tx.view.RequireUnlocked(target.Entry, tx.Now)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -83,7 +84,10 @@ func (a Admin) deleteTarget(ctx context.Context, owner authz.AccountID, target l
 		if !r.Force {
 			actor = unlessOnlyCopy(actor, file)
 		}
-		return a.Folders.DeleteFile(ctx, actor, owner, file)
+		if r.Force && a.By == "" {
+			return a.Folders.deleteDespiteLock(ctx, actor, owner, file)
+		}
+		return a.Folders.DeleteFile(ctx, unlessLocked(actor, file, a.Cluster.Now()), owner, file)
 	}
 	if err := deleteAs(conditional, target.File); err != nil || !r.Everywhere {
 		return err
@@ -94,6 +98,40 @@ func (a Admin) deleteTarget(ctx context.Context, owner authz.AccountID, target l
 		}
 	}
 	return nil
+}
+
+// unlessLocked returns an actor whose transactions fail while someone else has a file locked.
+func unlessLocked(actor operator.Operator, file authz.FileID, now time.Time) operator.Operator {
+	session := actor.Session
+	actor.Session = func(tx authz.Reader) error {
+		if err := session.Check(tx); err != nil {
+			return err
+		}
+		return requireUnlockedFor(tx, actor, file, now)
+	}
+	return actor
+}
+
+// deleteDespiteLock is DeleteFile, and then tells the holder of the file's lock, if it had one.
+func (f *Folders) deleteDespiteLock(ctx context.Context, actor operator.Operator, owner authz.AccountID, id authz.FileID) error {
+	now := f.Cluster.Now()
+	var file drivetree.Entry
+	var locks []drivetree.Lock
+	f.catchUp(ctx)
+	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		file, _ = drivetree.FindAny(tx, id) // without an entry it has no locks
+		locks = drivetree.FileLocks(tx, file.Resource(), now)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := f.DeleteFile(ctx, actor, owner, id); err != nil || len(locks) == 0 {
+		return err
+	}
+	return f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		return drivetree.TellLockEnded(tx, locks[0].Account, file, now)
+	})
 }
 
 // resolveDeletion resolves a request to the files to delete, and the drive that owns them.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/records"
@@ -18,8 +20,10 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditchain"
+	"github.com/valise-mail/valise/node/cluster/operator"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/drivetx"
+	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/drive/membership"
 	"github.com/valise-mail/valise/replication"
@@ -192,24 +196,76 @@ func (f *Folders) Locks(ctx context.Context, caller authtypes.Caller) (result ap
 	return result, err
 }
 
-// requireNoLockWithin fails if someone else has locked a file at any depth in a folder.
-func (tx *Tx) requireNoLockWithin(folder drivetree.Entry) error {
-	_, err := drivetree.ReadAll(tx.Tx, func(reader authz.Reader) (none struct{}, _ error) {
-		top, v := folder.Resource(), tx.view.View
-		v.Tx = reader
-		for _, drive := range append(drivetree.NestedBelow(reader, top), top.Drive) {
-			for _, l := range drivetree.IndexedLocks(reader, drive) {
-				if !l.IsLocked || !slices.Contains(l.File.Ancestors(reader), top) {
-					continue
-				}
-				file, err := drivetree.FindAny(reader, l.File.ID)
-				if err := cmp.Or(err, v.RequireUnlocked(file, tx.Now)); err != nil {
-					return none, err
-				}
+// prepareMove fails if a lock keeps an entry from moving to a folder of a drive. The folder is empty for a rename.
+func (tx *Tx) prepareMove(e drivetree.Entry, drive authz.AccountID, folder authz.FileID) error {
+	if err := tx.view.RequireMovable(e, drive, tx.Now); err != nil {
+		return err
+	}
+	if folder == "" || folder == e.Parent {
+		return nil
+	}
+	return drivetree.NoteMoveOfLocks(tx, e, tx.Now)
+}
+
+// OthersLock returns the lock that makes an item read-only for the caller, if there is one.
+func (tx *Tx) OthersLock(item Item) (_ drivetree.Lock, isLocked bool) {
+	if item.Folder {
+		return drivetree.Lock{}, false
+	}
+	locks := drivetree.FileLocks(tx, item.Resource, tx.Now)
+	if len(locks) == 0 || locks[0].Account == tx.caller.Account {
+		return drivetree.Lock{}, false
+	}
+	return locks[0], true
+}
+
+// lockMark returns a number that changes with the locks below a folder, within its drive.
+func (tx *Tx) lockMark(folder drivetree.Resource) uint64 {
+	// Clients poll the root, for which no file needs to be located.
+	isRoot := folder.ID == drivetree.Top || folder.ID == drivetree.SharedTop(folder.Drive)
+	if marks, isKnown := tx.lockMarks[folder.Drive]; isKnown && !isRoot {
+		return marks[folder]
+	}
+	marks := map[drivetree.Resource]uint64{}
+	// A failed read also fails tx. An ETag is compared as of the snapshot, so a concurrent lock need not conflict.
+	_ = tx.DryRun(func(unlimited *replication.Tx) error {
+		for _, l := range drivetree.IndexedLocks(unlimited, folder.Drive) {
+			if !l.IsLocked {
+				continue
+			}
+			above := []drivetree.Resource{folder}
+			if !isRoot {
+				above = l.File.Ancestors(unlimited)
+			}
+			mark := l.Mark(unlimited)
+			for _, ancestor := range above {
+				marks[ancestor] += mark
 			}
 		}
-		return none, nil
+		return nil
 	})
+	if !isRoot {
+		if tx.lockMarks == nil {
+			tx.lockMarks = map[authz.AccountID]map[drivetree.Resource]uint64{}
+		}
+		tx.lockMarks[folder.Drive] = marks
+	}
+	return marks[folder]
+}
+
+// requireUnlockedFor fails if anyone but an actor has locked a file. For an operator, that is any holder.
+func requireUnlockedFor(tx authz.Reader, actor operator.Operator, id authz.FileID, now time.Time) error {
+	file, err := drivetree.FindAny(tx, id)
+	if errors.Is(err, drivetree.ErrNotFound) { // a new attachment has no entry, and so no locks
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	err = driveview.View{Tx: tx, Account: actor.By}.RequireUnlocked(file, now)
+	if locked, ok := errors.AsType[*api.LockedError](err); ok && actor.By == "" {
+		return errhint.Add(locked, "wait until it is unlocked, or add --force, which ends the lock and tells its holder")
+	}
 	return err
 }
 
@@ -232,7 +288,6 @@ func (f *Folders) SweepLocks(ctx context.Context) error {
 		return err
 	}
 	return cmp.Or(f.Cluster.Ledger.UpdateEach(ctx, len(ended), func(tx *replication.Tx, i int) error {
-		drivetree.SweepLocks(tx, ended[i], now)
-		return nil
+		return drivetree.SweepLocks(tx, ended[i], now)
 	})...)
 }

@@ -37,7 +37,7 @@ func (f *Folders) Rewind(
 		if err != nil {
 			return err
 		}
-		changed, err = pv.planRewind(driveview.FolderID(folder))
+		changed, err = pv.planRewind(driveview.FolderID(folder), now)
 		return err
 	})
 	if err != nil {
@@ -79,8 +79,9 @@ func (f *Folders) applyRewind(
 	return restored, nil
 }
 
-// planRewind returns the past state of the entries below a folder that have changed since, parents before children.
-func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, err error) {
+// planRewind returns the past state of the entries below a folder that have changed since, parents before children. It
+// fails if a lock is in the way, so that a refused rewind changes nothing.
+func (pv *pastView) planRewind(folder authz.FileID, now time.Time) (changed []drivetree.Entry, err error) {
 	top, err := pv.find(folder)
 	if err != nil {
 		return nil, err
@@ -109,6 +110,7 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 	}
 
 	// Compare each past entry with its current state, breadth-first.
+	var locks []drivetree.Lock
 	queue := []driveview.Entry{top}
 	if top.ID == drivetree.Top {
 		queue = append(queue, driveview.Entry{Entry: drivetree.Entry{ID: drivetree.Attachments, Drive: top.Drive}})
@@ -122,7 +124,8 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 			if err != nil {
 				return nil, err
 			}
-			if pastDrive, _ := queue[0].ChildLocation(); !pv.mayReturn(current, pastDrive) {
+			pastDrive, _ := queue[0].ChildLocation()
+			if !pv.mayReturn(current, pastDrive) {
 				continue
 			}
 			moved := current.Parent != e.Parent
@@ -135,16 +138,22 @@ func (pv *pastView) planRewind(folder authz.FileID) (changed []drivetree.Entry, 
 			}
 			if moved && checkNestedWithin(pv.ledger, pv.Account, current, drivetree.Write) != nil && current.Parent != drivetree.Trash {
 				e.Parent, moved = current.Parent, false // it stays with the folders that the account may not move
+				pastDrive = current.Drive
 			}
 			if moved || modified || (renamed && !pv.nameTakenByNewEntry(e)) {
 				changed = append(changed, e)
+				against, err := pv.LocksAgainstMove(current, pastDrive, now)
+				if err != nil {
+					return nil, err
+				}
+				locks = append(locks, against...)
 			}
 			if e.Folder && (e.Shared == "" || isNested) {
 				queue = append(queue, driveview.Entry{Entry: e})
 			}
 		}
 	}
-	return changed, nil
+	return changed, pv.LockedError(locks)
 }
 
 // mayReturn reports whether a rewind may take an entry back to a drive. It must not undo a restriction.
@@ -191,6 +200,9 @@ func (tx *Tx) restoreEntry(current, past drivetree.Entry, isFirstRound bool) err
 	right := min(drivetree.RightOf(tx, tx.caller.Account, past.Drive), drivetree.RightOf(tx, tx.caller.Account, current.Drive))
 	if err != nil || !inside || right < drivetree.Write {
 		return cmp.Or(err, driveview.ErrReadOnly)
+	}
+	if err := tx.prepareMove(current, past.Drive, past.Parent); err != nil {
+		return err
 	}
 
 	actor := drivetx.ActorOf(tx, tx.caller, tx.Now)

@@ -39,7 +39,8 @@ type Tx struct {
 	newID   authz.FileID // for the one entry that Step may create
 	copyID  authz.FileID // for CopyVersion
 
-	sharedBelow map[drivetree.Resource][]authz.AccountID // for Tag: the shared folders below each private folder
+	sharedBelow map[drivetree.Resource][]authz.AccountID          // for Tag: the shared folders below each private folder
+	lockMarks   map[authz.AccountID]map[drivetree.Resource]uint64 // for lockMark, by drive
 
 	deleted  []drivetree.Entry // for the audit log
 	replaced []Item
@@ -288,7 +289,7 @@ func (tx *Tx) Space(owner authz.AccountID) (stored, quota int64, err error) {
 // LastChange returns the ledger index at which an item was last saved or moved. A folder's contents do not count.
 func (tx *Tx) LastChange(item Item) uint64 { return tx.ChangeIndex(item.entry.Key()) }
 
-// Tag returns a folder's ETag. It changes whenever anything below the folder, or the caller's right to it, changes.
+// Tag returns a folder's ETag. It changes whenever anything below the folder, a lock there, or the caller's right to it changes.
 func (tx *Tx) Tag(folder drivetree.Resource) string {
 	if tx.sharedBelow == nil {
 		tx.sharedBelow = tx.findSharedBelow()
@@ -297,17 +298,20 @@ func (tx *Tx) Tag(folder drivetree.Resource) string {
 	h := sha256.New()
 	lastChange := tx.folders.folderChanges.LastChangeBelow(tx, tx.Index(), folder)
 	right := drivetree.RightOf(tx, tx.caller.Account, folder.Drive)
-	fmt.Fprintln(h, tx.Generation(), folder, tx.historyAt(lastChange), right)
+	fmt.Fprintln(h, tx.Generation(), folder, tx.historyAt(lastChange), right, tx.lockMark(folder))
 	for _, drive := range tx.sharedBelow[folder] {
 		lastChange := drivetree.LastChange(tx, drive, tx.Index())
-		fmt.Fprintln(h, drive, tx.historyAt(lastChange), drivetree.RightOf(tx, tx.caller.Account, drive))
+		locks := tx.lockMark(drivetree.Resource{Drive: drive, ID: drivetree.SharedTop(drive)})
+		fmt.Fprintln(h, drive, tx.historyAt(lastChange), drivetree.RightOf(tx, tx.caller.Account, drive), locks)
 	}
 	if folder.ID == drivetree.Top || folder.ID == driveview.SharedWithMeID {
 		if tx.view.HasSharedWithMe() {
 			fmt.Fprintln(h, driveview.SharedWithMeID)
 		}
 		for e := range tx.view.SharedFiles("") {
-			fmt.Fprintln(h, e.ID, e.Name, e.Newest, drivetree.ContentRight(tx, tx.caller.Account, e.Resource()))
+			isLocked := len(drivetree.FileLocks(tx, e.Resource(), tx.Now)) > 0
+			locks := drivetree.IndexedLock{File: e.Resource(), IsLocked: isLocked}.Mark(tx.Tx)
+			fmt.Fprintln(h, e.ID, e.Name, e.Newest, drivetree.ContentRight(tx, tx.caller.Account, e.Resource()), locks)
 		}
 	}
 	return fmt.Sprintf("%.12x", h.Sum(nil))

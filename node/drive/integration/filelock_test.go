@@ -2,7 +2,6 @@ package integration
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -105,15 +104,9 @@ func TestLockRefusesOthersChangesInEveryInterface(t *testing.T) {
 	}
 }
 
-func TestLockedFileMovesWithItsFolderAndIsRewound(t *testing.T) {
+func TestLockedFileMovesWithItsFolder(t *testing.T) {
 	o := newDrawingOffice(t)
-	before := o.advance(time.Minute)
-	o.advance(time.Minute)
 	o.lock(o.bob, byHand)
-	o.bob.Save(o.bridge, "deck.dwg", "3")
-	must.Value[api.RewindResult](t)(o.ann.Rewind(t.Context(), o.bridge, before))
-	o.dav(o.ann).WantContent("Team/Bridge/deck.dwg", "2")
-
 	archive := o.ann.NewSharedFolder("Archive", o.bob.Address, "write").ID
 	for _, move := range []struct {
 		name string
@@ -193,21 +186,13 @@ func TestAutomaticLocksEndWithTheirComputersLease(t *testing.T) {
 
 func TestHolderIsToldOfABrokenLockAndOfAConflict(t *testing.T) {
 	o, ctx := newDrawingOffice(t), t.Context()
-	server := nodetest.NewFakeMailServer(t)
-	must.OK(t, o.Admin().AddMailbox(ctx, nodetest.MailboxAt(o.bob.Address, server.Addr)))
+	awaitMail := o.bobsInbox()
 	o.lock(o.bob, fromLaptop)
 	must.OK(t, o.ann.ReportLockConflict(ctx, o.deck))
 	must.OK(t, o.ann.Unlock(ctx, o.deck, api.LockRequest{Break: true}))
 	o.wantHolder("after it was broken", "")
-	for _, text := range []string{`ann@example.org has broken your lock on "deck.dwg"`, `ann@example.org has changed "deck.dwg"`} {
-		nodetest.Eventually(t, text, func() bool {
-			server.Mu.Lock()
-			defer server.Mu.Unlock()
-			return slices.ContainsFunc(server.Mails, func(mail string) bool {
-				return nodetest.ContainsAll(strings.ReplaceAll(mail, "=\r\n", ""), "To: <bob@", text)
-			})
-		})
-	}
+	awaitMail(`ann@example.org has broken your lock on "deck.dwg"`)
+	awaitMail(`ann@example.org has changed "deck.dwg"`)
 	nodetest.Eventually(t, "the audit event", func() (isFound bool) {
 		must.Value[api.AuditListed](t)(o.Admin().AuditList(ctx, api.AuditRequest{File: o.deck}, func(e api.AuditEvent) error {
 			isFound = isFound || e.Action == "lock.broken" && e.Address == o.bob.Address && e.ByAddress == o.ann.Address

@@ -78,6 +78,10 @@ func (s *Members) sendAdminNotice(ctx context.Context, to authz.Address, changes
 		mail.Account = driveview.AccountAt(tx, to)
 		account, _ := authz.LoadAccount(tx, mail.Account)
 		for _, n := range changes {
+			if n.Topic == drivetree.TopicLockEnded && account.CanLogIn() {
+				lines = append(lines, func(lang i18n.Lang) string { return lang.T("mail.lock.ended", "name", i18n.Printable(n.Name)) })
+				continue
+			}
 			if n.IsAboutLock() {
 				file, err := driveview.View{Tx: tx, Account: mail.Account}.Find(authz.FileID(n.Drive))
 				if err == nil && account.CanLogIn() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/valise-mail/valise/authz"
@@ -37,8 +38,30 @@ func (s *Server) properties(tx *folders.Tx, caller authtypes.Caller) webdav.Prop
 		case xml.Name{Space: webdav.NextcloudSpace, Local: "upload_time"}:
 			return strconv.FormatInt(item.Changed.Unix(), 10), !item.Folder
 		}
+		if name.Space == webdav.NextcloudSpace && strings.HasPrefix(name.Local, "lock") && !item.Folder {
+			return lockProperty(tx, item, name.Local)
+		}
 		return "", false
 	}
+}
+
+// lockProperty describes another user's lock as Nextcloud's files_lock does. The caller's own does not restrict their apps.
+func lockProperty(tx *folders.Tx, file folders.Item, local string) (content string, has bool) {
+	lock, isLocked := tx.OthersLock(file)
+	if !isLocked {
+		return "0", local == "lock"
+	}
+	switch local {
+	case "lock":
+		return "1", true
+	case "lock-owner", "lock-owner-displayname":
+		return escape(tx.AddressOf(lock.Account)), true
+	case "lock-owner-type":
+		return "0", true // a user
+	case "lock-time":
+		return strconv.FormatInt(lock.Since.Unix(), 10), !lock.Since.IsZero()
+	}
+	return "", false
 }
 
 // favouriteTest returns a function that reports whether an item is one of the caller's favourites.

@@ -49,6 +49,8 @@ export type AccessAction = {
 
 /** An AccessChange holds the side effects of an action on access. It omits the caller, and the members or link that the action itself names. */
 export type AccessChange = {
+  /** the locks that end because their holders can no longer edit the files */
+  ended_locks?: FileLock[]
   /** can read something that they could not read before */
   gained: Audience
   /** only 10,000 entries were checked */
@@ -608,7 +610,7 @@ export type FileLock = {
   holders?: LockHolder[]
   /** the user is the caller */
   own?: boolean
-  /** only in the list of locks */
+  /** absent in the change feed and for a single file */
   path?: string
   since?: string
 }
@@ -1256,6 +1258,8 @@ export type Problem = {
   code?: string
   detail: string
   hint?: string
+  /** Locks has up to 100 of the locks that a change would have to break first. */
+  locks?: FileLock[]
   /** Slimmed is set if a deletion was rejected because these messages depend on it. */
   slimmed?: SlimmedMail
   status: number

@@ -85,7 +85,7 @@ func lockRootHref(res resource, l drivetree.Lock) string {
 }
 
 // locksBelow returns the locks inside a folder that is about to be moved or deleted. They are read in advance, because
-// a write transaction cannot scan that many keys. Another user's lock on a file does not keep its folder from moving.
+// a write transaction cannot scan that many keys. Whether another user's lock on a file stops a move is left to the drive.
 func (r *request) locksBelow(loc location, isMove bool) (locks []drivetree.Lock, err error) {
 	err = r.Folders.View(r.ctx, r.caller, func(tx *folders.Tx) error {
 		res, err := find(tx, loc)
@@ -335,7 +335,31 @@ func (r *request) unlock() error {
 		drivetree.Unlock(tx, locks[i], tx.Now)
 		return nil
 	})
+	if errors.Is(err, drivetree.ErrNotFound) {
+		err = r.unlockMoved(token)
+	}
 	return r.writeStatus(http.StatusNoContent, err)
+}
+
+// unlockMoved ends a lock whose resource has left the requested path, as when its holder has renamed a folder in the web app.
+// The lock would otherwise keep them from saving at the new path.
+func (r *request) unlockMoved(token string) error {
+	var lock drivetree.Lock
+	err := r.Folders.View(r.ctx, r.caller, func(tx *folders.Tx) error {
+		var isFound bool
+		lock, isFound = drivetree.LockByToken(tx, r.caller.Account, token, tx.Now)
+		if !isFound || lock.LogIn != r.caller.LogIn {
+			return notFound(r.loc.name())
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.Folders.Update(r.ctx, r.caller, func(tx *folders.Tx) error {
+		drivetree.Unlock(tx, lock, tx.Now)
+		return nil
+	})
 }
 
 func (r *request) sendLock(status int, res resource, l drivetree.Lock) {

@@ -213,8 +213,9 @@ func (pr *propReader) mayShare() bool {
 // permissions are ownCloud's letters: G read, D delete, N rename, V move, W write, C make a file, K make a folder, S
 // shared.
 func (pr *propReader) permissions() string {
+	_, isLocked := pr.tx.OthersLock(pr.Item)
 	switch {
-	case !pr.request.caller.May(authz.Change, authz.Drive):
+	case isLocked, !pr.request.caller.May(authz.Change, authz.Drive):
 		return "G"
 	case pr.Resource.ID == drivetree.Attachments:
 		return "GC"

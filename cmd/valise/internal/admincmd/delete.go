@@ -46,7 +46,7 @@ valise delete --account ann@example.org --yes FILE-ID`,
 			"the `ACCOUNT` that owns the file: one of its addresses, or its ID")
 		c.folderFlag()
 		c.Flags.BoolVar(&c.yes, "yes", false, "confirm the permanent deletion")
-		c.Flags.BoolVar(&c.force, "force", false, "delete even the only copy of a slimmed message's attachment")
+		c.Flags.BoolVar(&c.force, "force", false, "delete even a locked file, or the only copy of a slimmed message's attachment")
 		c.Flags.BoolVar(&c.everywhere, "everywhere", false,
 			"with a link, also delete the same content from all other messages")
 		c.Flags.BoolVar(&c.JSON, "json", false, "print the current state of the deletion receipt as JSON")

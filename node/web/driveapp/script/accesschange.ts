@@ -4,8 +4,9 @@ import { ApiError, chunks, get, hasStatus, maxBatchSize, request } from './api'
 import { askChoice } from './dialogs'
 import { button, element, listItem } from './dom'
 import { t } from './format'
+import { lockList, offerToBreakLocks } from './locks'
 import { replaceAttachment } from './replace'
-import type { AccessAction, AccessChange, AccessLink, Activities, Audience, Entry, Listing, Step } from './types'
+import type { AccessAction, AccessChange, AccessLink, Activities, Audience, Entry, FileLock, Listing, Step } from './types'
 
 const maxConcurrent = 4
 
@@ -45,6 +46,9 @@ function pinnedList(links: AccessLink[]) {
   return items.length ? [element('div', { class: 'section' }, title, element('ul', {}, ...items))] : []
 }
 
+const endedLockList = (locks: FileLock[]) =>
+  locks.length ? [element('div', { class: 'section' }, element('h3', {}, t('drive.access.ended_locks')), lockList(locks))] : []
+
 /** The new content of files, by their id. */
 type Updates = Map<string, File | Entry | undefined>
 
@@ -80,7 +84,7 @@ export async function sideEffectsOf(actions: AccessAction[], updates?: Updates):
   let incomplete = false
   try {
     for (const group of chunks(actions, maxConcurrent)) {
-      for (const change of await Promise.all(group.map(preview))) {
+      for (const change of await offerToBreakLocks(() => Promise.all(group.map(preview)))) {
         // Members are the purpose of uploading to a shared place, not a side effect.
         if (change?.warnings && (!isUpload || change.gained.links.length || change.kept || change.mailed)) changes.push(change)
       }
@@ -98,6 +102,7 @@ export async function sideEffectsOf(actions: AccessAction[], updates?: Updates):
     ...audienceList(t('drive.access.gained'), changes.map(c => c.gained)),
     ...audienceList(t('drive.access.lost'), changes.map(c => c.lost)),
     ...pinnedList(changes.flatMap(c => c.pinned ?? [])),
+    ...endedLockList(changes.flatMap(c => c.ended_locks ?? [])),
     ...notes.map(note => element('p', { class: 'outcome' }, note)),
   ]
 }

@@ -1,6 +1,6 @@
 // Client for the node's HTTP API (/api/v1).
 import { initialState } from './initialstate'
-import type { BatchResult, Entry, Listing, SlimmedMail, Step } from './types'
+import type { BatchResult, Entry, FileLock, Listing, SlimmedMail, Step } from './types'
 import { t } from './format'
 import { showUnheard } from './notices'
 
@@ -11,8 +11,9 @@ export class ApiError extends Error {
     readonly detail = '',
     readonly slimmed?: SlimmedMail,
     code = '',
+    readonly locks: FileLock[] = [],
   ) {
-    super(codeMessage(code, detail) ?? errorMessage(status, detail))
+    super(lockMessage(locks) ?? codeMessage(code, detail) ?? errorMessage(status, detail))
   }
 
   /** Whether the same request may succeed later. */
@@ -24,6 +25,9 @@ export class ApiError extends Error {
 const saysNoCodes = (detail: string) => detail.includes('verification codes and notifications')
 
 export const cannotSendCodes = (error: unknown) => error instanceof ApiError && saysNoCodes(error.detail)
+
+const lockMessage = ([lock]: FileLock[]) =>
+  lock && `${t('drive.error.locked')} (${lock.path}: ${t('drive.lock.by', { user: lock.by ?? '' })})`
 
 const codeMessage = (code: string, detail: string) =>
   ({
@@ -65,8 +69,8 @@ function errorMessage(status: number, detail: string) {
 /** Returns the decoded body of a successful response, or throws an ApiError. Errors from a proxy may not be JSON. */
 export function parseResponse<T>(status: number, text: string): T {
   if (status >= 200 && status < 300) return text && JSON.parse(text)
-  const { detail, hint, slimmed, code } = JSON.parse(text.startsWith('{') ? text : '{}')
-  throw new ApiError(status, hint ? `${detail} (${hint})` : detail, slimmed, code)
+  const { detail, hint, slimmed, code, locks } = JSON.parse(text.startsWith('{') ? text : '{}')
+  throw new ApiError(status, hint ? `${detail} (${hint})` : detail, slimmed, code, locks)
 }
 
 export const hasStatus = (error: unknown, ...statuses: number[]) =>
