@@ -304,6 +304,8 @@ type GrantFile struct {
 	Editors AccountID `cbor:"15,keyasint,omitempty"`
 	// Cause says why Valise has last pinned the link to a file, or why it has closed the link to a folder.
 	Cause PinCause `cbor:"16,keyasint,omitempty"`
+	// Returns is the number of orphans that had returned to the drives when a folder was shared. The link omits the later ones.
+	Returns uint64 `cbor:"17,keyasint,omitempty"`
 }
 
 // Opens reports whether a link with the given root and name refers to this file. A link to a folder may refer to an

@@ -19,6 +19,7 @@ import (
 	"github.com/valise-mail/valise/node/cluster"
 	"github.com/valise-mail/valise/node/cluster/tlscert"
 	"github.com/valise-mail/valise/node/drive/filerecords"
+	"github.com/valise-mail/valise/node/drive/treecheck"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -93,6 +94,9 @@ func (n *Node) Digest(ctx context.Context) (index uint64, sum [32]byte, err erro
 	})
 	return index, sum, err
 }
+
+// VerifyTree returns treecheck.ErrOrphans if the drives have an entry that no root or trash leads to, or have ever had one.
+func (n *Node) VerifyTree() error { return n.Cluster.Ledger.View(treecheck.Verify) }
 
 // Age returns the time since the leader last confirmed that this node's ledger was current. It returns the maximum
 // duration if that has never happened.

@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/directory"
 	"github.com/valise-mail/valise/node/directory/ldapsync"
 	"github.com/valise-mail/valise/node/drive/folders"
+	"github.com/valise-mail/valise/node/drive/treecheck"
 	"github.com/valise-mail/valise/node/health"
 	"github.com/valise-mail/valise/node/health/status"
 	"github.com/valise-mail/valise/node/links"
@@ -61,6 +62,7 @@ type Node struct {
 	Fallback    *publisher.Fallback
 	LinkNotices *linknotices.Notifier
 	Folders     *folders.Folders
+	TreeCheck   *treecheck.Checker
 	Accounts    *accounts.Accounts
 	AuditLog    *auditlog.Log
 

@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/node/cluster/operator"
 	"github.com/valise-mail/valise/node/cluster/service"
 	"github.com/valise-mail/valise/node/drive/accessreport"
+	"github.com/valise-mail/valise/node/drive/treecheck"
 	"github.com/valise-mail/valise/node/fileimport"
 	"github.com/valise-mail/valise/node/mail/mailrules"
 	"github.com/valise-mail/valise/node/mailbox/notices"
@@ -17,6 +18,7 @@ import (
 
 // listServices names every service that has background work, admin operations or health findings.
 func (n *Node) listServices(context.Context) error {
+	n.TreeCheck = &treecheck.Checker{Cluster: n.Cluster, Mailboxes: n.Mailboxes, Language: n.cfg.pageLanguage(), App: n.appOrigin}
 	n.services = service.List{
 		service.ClusterParts(n.Cluster),
 		n.Schedule.Parts(n.Folders),
@@ -29,6 +31,7 @@ func (n *Node) listServices(context.Context) error {
 		n.Links.DLP.Parts(),
 		n.Folders.Parts(),
 		n.Folders.Members.Parts(),
+		n.TreeCheck.Parts(),
 		accessreport.New(n.Links).Parts(),
 		fileimport.Parts(n.Folders, n.LDAP),
 		n.Accounts.Parts(),
@@ -43,6 +46,7 @@ func (n *Node) listServices(context.Context) error {
 			notices.Listed(n.Fallback.DueQuotaNotices),
 			notices.Listed(n.Folders.Members.DueNotices),
 			notices.Listed(n.Folders.Members.DueAdminNotices),
+			notices.Listed(n.TreeCheck.DueNotices),
 			invitations.Queue(n.Accounts, n.cfg.pageLanguage()),
 		),
 		n.Mailboxes.Parts(),

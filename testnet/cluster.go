@@ -25,6 +25,7 @@ import (
 
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive/treecheck"
 )
 
 // A Config describes the cluster to start.
@@ -475,10 +476,12 @@ func (c *Cluster) Wait(ctx context.Context, description string, done func() (boo
 	}
 }
 
-// Close stops all nodes and the mail sink. It also fails, on every call, if a node has recovered from a panic.
+// Close stops all nodes and the mail sink. It fails if the drives have had an orphan and, on every call, if a node has recovered from
+// a panic.
 func (c *Cluster) Close() error {
 	var errs []error
 	for i, h := range c.Hosts {
+		errs = append(errs, h.verifyTree())
 		errs = append(errs, c.Stop(i))
 		if h.proxy != nil {
 			errs = append(errs, h.proxy.Close())
@@ -495,6 +498,18 @@ func (c *Cluster) Close() error {
 		errs = append(errs, *err)
 	}
 	return errors.Join(errs...)
+}
+
+// verifyTree fails if a running node's drives have had an orphan. A ledger that a test has made unreadable is no failure.
+func (h *Host) verifyTree() error {
+	n := h.Node()
+	if n == nil {
+		return nil
+	}
+	if err := n.VerifyTree(); errors.Is(err, treecheck.ErrOrphans) {
+		return fmt.Errorf("%s: %w", h.Name, err)
+	}
+	return nil
 }
 
 var _ io.Closer = (*Cluster)(nil)

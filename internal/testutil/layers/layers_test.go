@@ -131,7 +131,7 @@ var clusterImporters = []string{
 	"accounts", "audit/auditlog", "backup", "backup/journal", "backup/restore", "cluster/acmecert", "cluster/operator",
 	"accounts/roles", "cluster/service", "mailbox/notices",
 	"directory", "drive/changefeed", "drive/drivetx", "drive/folders", "drive/membership", "drive/preparation",
-	"drive/uploads", "health", "health/growth", "health/status", "internal/nodetest", "links",
+	"drive/treecheck", "drive/uploads", "health", "health/growth", "health/status", "internal/nodetest", "links",
 	"links/publisher", "mail/mailstats", "mail/outbox", "mailbox", "retention", "search/indexer", "slim",
 	"storage/blobs", "storage/blocksonly", "storage/offload", "web/metrics", "web/partnerapi",
 	"backup/compare", "backup/journal/legacy", // use the records of members

@@ -78,6 +78,9 @@ func putEntry(
 
 	if before.Parent != "" && before.Parent != string(folder) {
 		rec.Moved = true
+		if before.Parent != string(Trash) { // a user has chosen this folder, with its links
+			rec.ReturnNumber = 0
+		}
 	}
 	entry := writeEntry(tx, drive, folder, filename.Fold(rec.Name), rec)
 	appendChange(tx, entry, Changed, actor, &before)

@@ -77,6 +77,7 @@ type Entry struct {
 
 	ReceivedIn   authz.FileID // the folder to which an outsider uploaded the file
 	HandedOverIn authz.FileID // the folder that it was in when its owner was offboarded
+	ReturnNumber uint64       // if it has returned as an orphan, and nobody has moved it since; see Returns
 }
 
 // Newest summarises a file's newest version.
@@ -134,6 +135,7 @@ type Attributes struct {
 //	t Y <drive>                                cursor of the last entry that the handover has left in the trash
 //	t M                                        the unfinished transfers (transfer.go)
 //	t P <transfer> 0 <folder id> 0 <drive>     backlog of a transfer
+//	t R                                        number of orphans that have returned (orphanreturn.go)
 var (
 	entryKeys      = []byte("te")
 	locationKeys   = []byte("tp")
@@ -182,6 +184,8 @@ type record struct {
 	// Hidden counts only in the trash. See leftovers.go.
 	Hidden    *struct{} `cbor:"19,keyasint,omitempty"`
 	DeletedBy string    `cbor:"28,keyasint,omitempty"` // in the trash
+
+	ReturnNumber uint64 `cbor:"40,keyasint,omitempty"`
 
 	Attributes
 
@@ -271,6 +275,7 @@ func (r *record) entry(drive authz.AccountID, parent authz.FileID) Entry {
 		DeletedBy:    authz.AccountID(r.DeletedBy),
 		ReceivedIn:   authz.FileID(r.ReceivedIn),
 		HandedOverIn: authz.FileID(r.HandedOverIn),
+		ReturnNumber: r.ReturnNumber,
 	}
 }
 

@@ -83,7 +83,7 @@ func (s *orphanSearch) scanEntries(from []byte) (next []byte, _ error) {
 			continue
 		}
 
-		if folder := s.entryOf(e.Parent); s.headsCycle(folder) {
+		if folder := entryOf(s.tx, e.Parent); s.headsCycle(folder) {
 			head, err := FindAny(s.tx, folder)
 			if err != nil {
 				return nil, err
@@ -163,8 +163,8 @@ func (s *orphanSearch) willFollow(from authz.AccountID, folder authz.FileID, to 
 }
 
 // entryOf returns the ID of a folder's entry. Only that of a nested folder differs from the folder's own.
-func (s *orphanSearch) entryOf(folder authz.FileID) authz.FileID {
-	if nested, isNested := Nested(s.tx, authz.AccountID(folder)); isNested {
+func entryOf(tx authz.Reader, folder authz.FileID) authz.FileID {
+	if nested, isNested := Nested(tx, authz.AccountID(folder)); isNested {
 		return nested.Entry
 	}
 	return folder
@@ -182,7 +182,7 @@ func (s *orphanSearch) headsCycle(id authz.FileID) bool {
 		if err != nil { // a root, a trash, or the missing parent of an orphan
 			break
 		}
-		current = s.entryOf(authz.FileID(loc.Parent))
+		current = entryOf(s.tx, authz.FileID(loc.Parent))
 	}
 	for _, folder := range path {
 		s.acyclic[folder] = true

@@ -7,6 +7,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/schema"
 	"github.com/valise-mail/valise/node/cluster/closure"
+	"github.com/valise-mail/valise/node/drive/treecheck"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -39,16 +40,19 @@ func LedgerWritesDuring(n *Node, fn func()) int {
 	return int(n.Cluster.Ledger.Status().Last - before)
 }
 
-// Close closes the node. It also fails, on every call, if the ledger had a key that the schema does not declare, or
-// if the node has recovered from a panic.
+// Close closes the node. It also fails, on every call, if the ledger had a key that the schema does not declare or an
+// orphan, or if the node has recovered from a panic.
 func (n *Node) Close() error {
-	n.schemaCheck.Do(func() {
+	n.ledgerCheck.Do(func() {
 		err := n.Cluster.Ledger.View(func(tx *replication.Tx) error { return schema.Check(tx) })
 		if errors.Is(err, schema.ErrViolation) && !n.AllowUndeclaredKeys { // a test may have broken the ledger on purpose
-			n.schemaErr = err
+			n.ledgerErr = err
+		}
+		if err := n.VerifyTree(); errors.Is(err, treecheck.ErrOrphans) && !n.AllowOrphans {
+			n.ledgerErr = errors.Join(n.ledgerErr, err)
 		}
 	})
-	err := errors.Join(n.schemaErr, n.Node.Close())
+	err := errors.Join(n.ledgerErr, n.Node.Close())
 	if n.Cluster.Lifecycle.Panics() > 0 && !n.AllowPanics {
 		return errors.Join(err, lifecycle.ErrPanic)
 	}

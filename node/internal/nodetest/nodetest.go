@@ -29,8 +29,10 @@ type Node struct {
 	AllowPanics bool
 	// AllowUndeclaredKeys is for tests that write the records of a newer release.
 	AllowUndeclaredKeys bool
-	schemaCheck         sync.Once
-	schemaErr           error
+	// AllowOrphans is for tests that put an entry into no folder on purpose.
+	AllowOrphans bool
+	ledgerCheck  sync.Once
+	ledgerErr    error
 }
 
 // Open is like node.Open. It does not wait for a quorum, and the caller closes the node.

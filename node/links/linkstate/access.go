@@ -28,6 +28,7 @@ type Access struct {
 	folder   authz.FileID    // the linked folder, if any
 	snapshot string          // set if release 0.5.0 has moved that folder to another drive
 	uploads  string          // the snapshot of the files that were added through the link, if it allows that
+	returns  uint64          // see authz.GrantFile.Returns
 }
 
 // accessOf returns the access that a grant has to a drive.
@@ -46,8 +47,12 @@ func accessOf(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (Access,
 
 // VisibleEntry returns an entry of a linked folder as the link shows it, or drivetree.ErrNotFound if the link does not
 // serve it. A link never serves the files that the linked folder has received through other links, nor a shared folder
-// inside it, unless that is nested and not restricted. It then returns that folder's root. It omits closed entries.
+// inside it, unless that is nested and not restricted. It then returns that folder's root. It omits closed entries, and
+// the orphans that have returned since it was created.
 func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
+	if e.ReturnNumber > a.returns {
+		return e, drivetree.ErrNotFound
+	}
 	if e.Shared != "" && !drivetree.IsOpenSubfolder(tx, e) || drivetree.IsClosedBelow(tx, e.Resource(), a.folder) {
 		return e, drivetree.ErrNotFound
 	}

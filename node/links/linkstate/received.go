@@ -3,6 +3,7 @@ package linkstate
 import (
 	"cmp"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +18,7 @@ import (
 
 // NewLinkAccess returns the access that a new link to a folder would have.
 func NewLinkAccess(folder authz.FileID) Access {
-	return Access{right: drivetree.Manage, folder: folder}
+	return Access{right: drivetree.Manage, folder: folder, returns: math.MaxUint64}
 }
 
 // OmitsReceived returns the folder that received e if the link omits e for that reason, and otherwise "".
