@@ -58,8 +58,10 @@ type DB struct {
 	recorders   recorders
 	lastLeader  atomic.Pointer[cachedLeader]
 	reruns      atomic.Uint64 // Updates run again after a conflict
-	slowdown    atomic.Int64  // see extended
-	removalWait atomic.Value  // string: why a server cannot be removed yet
+
+	interceptor atomic.Pointer[Interceptor] // nil except in tests
+	slowdown    atomic.Int64                // see extended
+	removalWait atomic.Value                // string: why a server cannot be removed yet
 
 	ctx    context.Context // ends when the ledger closes or fails
 	cancel context.CancelFunc

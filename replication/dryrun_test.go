@@ -48,3 +48,49 @@ func TestDryRunReadsItsWritesAndDiscardsThem(t *testing.T) {
 	}))
 	tc.noError(db.View(func(tx *Tx) error { return wantKeys(tx, stored+1) }))
 }
+
+func TestUnlimitedScansAreValidatedUnlessTheyOptOut(t *testing.T) {
+	t.Parallel()
+	tc := newTestCluster(t, nil, "berlin")
+	db, prefix := tc.members[0].db, []byte("k")
+	added := 0
+	add := func(count int) {
+		tc.noError(db.Update(tc.ctx(), func(tx *Tx) error {
+			for i := range count {
+				tx.Put(fmt.Appendf(nil, "k%d", added+i), nil)
+			}
+			return nil
+		}))
+		added += count
+	}
+	add(maxScanned + 1)
+
+	for name, c := range map[string]struct {
+		read     func(*Tx, func() error) error
+		wantRuns int
+	}{
+		"WithoutScanLimit":         {(*Tx).WithoutScanLimit, 2},
+		"WithoutConflictDetection": {(*Tx).WithoutConflictDetection, 1},
+	} {
+		runs := 0
+		tc.noError(db.Update(tc.ctx(), func(tx *Tx) error {
+			runs++
+			err := c.read(tx, func() error {
+				for range tx.Scan(prefix, PrefixEnd(prefix)) {
+				}
+				return nil
+			})
+			if !tx.HasCapacity() {
+				t.Errorf("%s has used up the transaction's capacity", name)
+			}
+			if runs == 1 {
+				add(1)
+			}
+			tx.Put([]byte("result"), nil)
+			return err
+		}))
+		if runs != c.wantRuns {
+			t.Errorf("with %s, the Update ran %d times, want %d", name, runs, c.wantRuns)
+		}
+	}
+}

@@ -41,6 +41,10 @@ type Tx struct {
 	scanned int
 	size    int // roughly what the proposal will take, encoded
 
+	scansAll    bool // scans do not count against maxScanned
+	isUnchecked bool // reads do not enter the read set
+	batchWrites int  // see Interceptor
+
 	sortedKeys []string // the keys of writes in order; nil until a scan needs them
 
 	sharesWrites bool // writes and sortedKeys belong to the parent of a dry run
@@ -83,6 +87,28 @@ func (tx *Tx) Index() uint64 {
 	}
 	return tx.view.index.Load()
 }
+
+// WithoutScanLimit runs fn, whose scans do not count against the limit of an Update. Its reads are validated like any other. Every
+// node therefore repeats its scans, and each key that it gets takes some of the Update's 1 MiB.
+func (tx *Tx) WithoutScanLimit(fn func() error) error { return tx.runWith(&tx.scansAll, fn) }
+
+// WithoutConflictDetection runs fn, whose reads are neither limited nor validated. The Update commits even if they are outdated.
+func (tx *Tx) WithoutConflictDetection(fn func() error) error { return tx.runWith(&tx.isUnchecked, fn) }
+
+// runWith sets a flag of tx while fn runs. The transaction's own error takes precedence over fn's.
+func (tx *Tx) runWith(flag *bool, fn func() error) error {
+	before := *flag
+	*flag = true
+	err := fn()
+	*flag = before
+	if tx.err != nil {
+		return tx.err
+	}
+	return err
+}
+
+// recordsReads reports whether a read enters the read set now.
+func (tx *Tx) recordsReads() bool { return tx.writable && !tx.isUnchecked }
 
 // DryRun runs fn on a copy of tx that is then discarded. fn may write, even in a View, and the bounds of AddWithin are
 // not enforced. Its reads are unlimited and cause no conflicts. tx must not be written to until fn returns.
@@ -144,7 +170,7 @@ func (tx *Tx) read(key []byte) (index uint64, value []byte, ok bool) {
 	index = r.index
 	value = r.copyValue()
 	ok = r.exists
-	if _, known := tx.reads[string(key)]; tx.writable && !known {
+	if _, known := tx.reads[string(key)]; tx.recordsReads() && !known {
 		if tx.reads == nil {
 			tx.reads = make(map[string]uint64, typicalKeys)
 		}
@@ -282,6 +308,8 @@ func (tx *Tx) scan(from, to []byte, yield func([]byte, []byte) bool) {
 		return
 	}
 	s := &scan{tx: tx, writtenKeys: tx.writtenKeysIn(from, to), rangeRead: codec.RangeRead{From: bytes.Clone(from), To: to}}
+	s.isRecorded = tx.recordsReads()
+	s.isLimited = !tx.scansAll && !tx.isUnchecked
 	if to != nil {
 		s.rangeRead.To = append([]byte{}, to...)
 	}
@@ -318,14 +346,17 @@ type scan struct {
 	it          *pebble.Iterator
 	writtenKeys []string
 	rangeRead   codec.RangeRead
+	isRecorded  bool // in the read set
+	isLimited   bool // by maxScanned
 }
 
 func (s *scan) close() {
 	if err := s.it.Close(); err != nil {
 		s.tx.fail(err)
 	}
-	if s.tx.writable {
+	if s.isRecorded {
 		s.tx.ranges = append(s.tx.ranges, s.rangeRead)
+		s.tx.size += len(s.rangeRead.From) + len(s.rangeRead.To) + readOverhead
 	}
 }
 
@@ -380,7 +411,9 @@ func (s *scan) readStored() (key, value []byte, ok bool) {
 		s.tx.fail(err)
 		return nil, nil, false
 	}
-	s.tx.scanned++
+	if s.isLimited {
+		s.tx.scanned++
+	}
 	if s.tx.writable && s.tx.scanned > maxScanned {
 		s.tx.fail(ErrTooManyScanned)
 		return nil, nil, false

@@ -33,7 +33,7 @@ func (db *DB) run(writable bool, fn func(tx *Tx) error) (*Tx, error) {
 	}
 	defer db.states.release(st)
 
-	tx := &Tx{writable: writable, readCache: &st.readCache}
+	tx := &Tx{writable: writable, readCache: &st.readCache, batchWrites: db.batchWrites()}
 	tx.view = st.acquireView()
 	defer func() {
 		tx.fail(errTxEnded)
@@ -81,6 +81,10 @@ func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 				return err
 			}
 			continue
+		}
+
+		if err := db.beforeCommit(ctx); err != nil {
+			return err
 		}
 
 		var rerun bool

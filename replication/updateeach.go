@@ -75,6 +75,9 @@ func (tx *Tx) HasCapacity() bool {
 		const dryRunBytes = 32 << 20
 		return tx.err == nil && tx.size < dryRunBytes
 	}
+	if tx.batchWrites > 0 && len(tx.writes) >= tx.batchWrites {
+		return false
+	}
 	return tx.err == nil && tx.size < eachBytes && tx.scanned < eachScanned
 }
 
