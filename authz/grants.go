@@ -212,6 +212,15 @@ func GrantsOfFile(r Reader, id FileID) iter.Seq2[Grant, error] {
 	return listGrants(r, ownedPrefix(grantByFilePrefix, id))
 }
 
+// CountGrantsOfFile returns the number of grants that include a file. It reads only their index.
+func CountGrantsOfFile(r Reader, id FileID) (count int) {
+	prefix := ownedPrefix(grantByFilePrefix, id)
+	for range r.Scan(prefix, prefixEnd(prefix)) {
+		count++
+	}
+	return count
+}
+
 // listGrants yields the grants of an index whose keys end in a grant ID.
 func listGrants(r Reader, prefix []byte) iter.Seq2[Grant, error] {
 	return grantsBetween(r, prefix, prefixEnd(prefix))

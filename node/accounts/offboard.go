@@ -73,7 +73,7 @@ func CheckNotOffboarding(tx authz.Reader, id authz.AccountID) error {
 	}
 	unfinished, err := drivetree.UnfinishedOffboardings(tx, id)
 	if len(unfinished) > 0 {
-		return errhint.Add(errkind.Invalidf("the offboarding of account %s is not complete", id),
+		return errhint.Add(errkind.Errorf(errkind.Unavailable, "the offboarding of account %s is not complete", id),
 			`run the same "valise account offboard" command again to complete it`)
 	}
 	return err

@@ -268,7 +268,8 @@ func (c *change) rename(tx *replication.Tx) error {
 		return nil
 	}
 
-	mounts, err := drivetree.ReadAll(tx, func(tx authz.Reader) (mounts []drivetree.Entry, _ error) {
+	// Each entry is read again when it is renamed. A member who is added meanwhile keeps the numbered name.
+	mounts, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (mounts []drivetree.Entry, _ error) {
 		for member, err := range drivetree.Members(tx, c.entry.Drive) {
 			if err != nil {
 				return nil, err

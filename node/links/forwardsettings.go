@@ -61,8 +61,8 @@ func checkWithinSource(tx *replication.Tx, g *authz.Grant, settings authz.LinkSe
 		return nil
 	}
 	var id authz.GrantID
-	err := tx.DryRun(func(unlimited *replication.Tx) error {
-		for other, err := range authz.ListGrants(unlimited, g.Account) {
+	err := tx.WithoutConflictDetection(func() error { // a forward never gets another source, and the source is read again below
+		for other, err := range authz.ListGrants(tx, g.Account) {
 			if err != nil || slices.Contains(other.Forwards, g.ID) {
 				id = other.ID
 				return err

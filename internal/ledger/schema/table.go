@@ -195,6 +195,7 @@ var table = map[string][]Kind{
 		{"tN", Restored, Compared, "nested folders by parent"},
 		{"tO", Restored, Restriction, "folder that forbids links for outsiders"},
 		{"tR", Restored, Ignored, "count of returned orphans"},
+		{"tV", Dropped, Ignored, "last move within a drive"},
 		{"tY", Restored, Ignored, "progress of a handover in the trash"},
 		{"ta", Restored, Ignored, "WebDAV properties"},
 		{"tb", Restored, Compared, "shared folders by group"},

@@ -434,5 +434,6 @@ func Erase(tx authz.ReadWriter, drive authz.AccountID, limit int) (folders []aut
 		tx.Delete(Resource{drive, id}.key(propertyKeys))
 	}
 	tx.Delete(lastPrunedKey(drive))
+	tx.Delete(lastMoveKey(drive))
 	return folders, false
 }

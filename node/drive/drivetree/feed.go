@@ -77,9 +77,13 @@ func appendChange(tx authz.ReadWriter, e Entry, kind Kind, actor Actor, before *
 	rec.Was = before
 	rec.OnlyAccess = actor.changesAccess
 	rec.OtherDrive = string(actor.otherDrive)
-	if e.Shared != "" {
-		folder, _ := Nested(tx, e.Shared)
-		rec.Restricted = folder.Restricted && folder.Parent == e.Drive
+	if e.Shared != "" && isShared(tx, e.Drive) {
+		// A folder that is arriving does not have its new parent yet. It will keep its members, unless it inherits them.
+		folder, err := LoadShared(tx, e.Shared)
+		rec.Restricted = err == nil && !folder.Inherits()
+	}
+	if before != nil && before.Parent != "" && before.Parent != string(e.Parent) {
+		tx.Put(lastMoveKey(e.Drive), nil)
 	}
 	change := encode(rec)
 	tx.(appender).Append(drivePrefix(changeKeys, e.Drive), change)

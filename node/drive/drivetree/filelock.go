@@ -194,8 +194,8 @@ func OverrideLocks(tx authz.ReadWriter, id authz.FileID, now time.Time) error {
 }
 
 // FileLocksWithin returns the FileLocks of a file, or of all files that move with a folder. Its transaction conflicts with a new
-// lock and, through NoteMoveOfLocks, with a locked file that is moved into the folder.
-func FileLocksWithin(tx authz.Reader, e Entry, now time.Time) (locks []Lock, _ error) {
+// lock, and with a locked file that is moved into the folder.
+func FileLocksWithin(tx authz.Reader, e Entry, now time.Time) ([]Lock, error) {
 	top := e.Resource()
 	if !e.Folder {
 		return FileLocks(tx, top, now), nil
@@ -213,7 +213,9 @@ func FileLocksWithin(tx authz.Reader, e Entry, now time.Time) (locks []Lock, _ e
 		return nil, err
 	}
 
-	err = locateLocks(tx, func(tx authz.Reader) {
+	// The folders above thousands of locks do not fit into a transaction. A transfer changes the index, as a new lock does.
+	ConflictWithMoves(tx, top.Drive)
+	return ReadUnchecked(tx, func(tx authz.Reader) (locks []Lock, _ error) {
 		for _, l := range index {
 			if !l.IsLocked {
 				continue
@@ -223,34 +225,8 @@ func FileLocksWithin(tx authz.Reader, e Entry, now time.Time) (locks []Lock, _ e
 				locks = append(locks, FileLocks(tx, l.File, now)...)
 			}
 		}
+		return locks, nil
 	})
-	return locks, err
-}
-
-// locateLocks runs read without conflict detection, because the folders above thousands of locks do not fit into a transaction.
-// The caller has scanned the locks with it, and that covers their places too: see NoteMoveOfLocks.
-func locateLocks(tx authz.Reader, read func(authz.Reader)) error {
-	ledger, ok := tx.(interface {
-		DryRun(func(*replication.Tx) error) error
-	})
-	if !ok {
-		read(tx)
-		return nil
-	}
-	return ledger.DryRun(func(unchecked *replication.Tx) error {
-		read(unchecked)
-		return nil
-	})
-}
-
-// NoteMoveOfLocks must be called when an entry moves to another folder. If a lock moves with it, it rewrites the index, so that
-// a concurrent FileLocksWithin of the new folder conflicts.
-func NoteMoveOfLocks(tx authz.ReadWriter, e Entry, now time.Time) error {
-	locks, err := FileLocksWithin(tx, e, now)
-	if len(locks) > 0 {
-		putLockedFile(tx, locks[0].On, true /* isLocked */, now)
-	}
-	return err
 }
 
 // A lease shows that a computer is still running. Its value is the expiry and the start, both in 8 bytes.

@@ -97,9 +97,11 @@ func InheritedGrantees(tx authz.Reader, drive authz.AccountID) (inherited []Gran
 	return inherited, nil
 }
 
-// AllGrantees returns the members of a shared folder, followed by those that it inherits. It reads without conflict detection.
+// AllGrantees returns the members of a shared folder, followed by those that it inherits.
 func AllGrantees(tx authz.Reader, drive authz.AccountID) ([]Grantee, error) {
-	return ReadAll(tx, func(tx authz.Reader) ([]Grantee, error) {
+	// Every change of a member list rewrites the folder's record, and this reads those of all the folders concerned.
+	InheritedFrom(tx, drive)
+	return ReadUnchecked(tx, func(tx authz.Reader) ([]Grantee, error) {
 		own, ownErr := Grantees(tx, drive)
 		inherited, err := InheritedGrantees(tx, drive)
 		return append(own, inherited...), errors.Join(ownErr, err)
@@ -108,7 +110,7 @@ func AllGrantees(tx authz.Reader, drive authz.AccountID) ([]Grantee, error) {
 
 // NestedIn returns the shared folders whose parent is a drive, including those in its trash.
 func NestedIn(tx authz.Reader, drive authz.AccountID) []authz.AccountID {
-	return idsWithPrefix(tx, drivePrefix(nestedKeys, drive))
+	return allIDsWithPrefix(tx, drivePrefix(nestedKeys, drive))
 }
 
 // HasNested reports whether NestedIn returns any folder.
@@ -116,14 +118,16 @@ func HasNested(tx authz.Reader, drive authz.AccountID) bool {
 	return hasKeyWithPrefix(tx, drivePrefix(nestedKeys, drive))
 }
 
-// NestedBelow returns the nested folders at any depth below a folder or a trash, parents first. It needs a read-only
-// transaction.
-func NestedBelow(tx authz.Reader, folder Resource) (below []authz.AccountID) {
-	for _, child := range NestedIn(tx, folder.Drive) {
-		top := Resource{Drive: child, ID: SharedTop(child)}
-		if folder.ID == SharedTop(folder.Drive) || slices.Contains(top.Ancestors(tx), folder) {
-			below = append(below, child)
-		}
+// NestedBelow returns the nested folders at any depth below a folder or a trash, parents first.
+func NestedBelow(tx authz.Reader, folder Resource) []authz.AccountID {
+	below := NestedIn(tx, folder.Drive)
+	if len(below) > 0 && folder.ID != SharedTop(folder.Drive) {
+		ConflictWithMoves(tx, folder.Drive)
+		below, _ = ReadUnchecked(tx, func(tx authz.Reader) ([]authz.AccountID, error) {
+			return slices.DeleteFunc(below, func(child authz.AccountID) bool {
+				return !slices.Contains(Resource{Drive: child, ID: SharedTop(child)}.Ancestors(tx), folder)
+			}), nil
+		})
 	}
 	for i := 0; i < len(below); i++ {
 		below = append(below, NestedIn(tx, below[i])...)

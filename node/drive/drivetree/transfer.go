@@ -106,7 +106,7 @@ func (t Transfer) AddsEditors(tx authz.Reader, except authz.AccountID) (bool, er
 	}), errors.Join(beforeErr, err)
 }
 
-// SharedWithin returns the shared folders that move with an entry, parents first. It needs a read-only transaction.
+// SharedWithin returns the shared folders that move with an entry, parents first.
 func SharedWithin(tx authz.Reader, e Entry) (drives []authz.AccountID) {
 	switch {
 	case !e.Folder:
@@ -116,22 +116,51 @@ func SharedWithin(tx authz.Reader, e Entry) (drives []authz.AccountID) {
 	case isShared(tx, e.Drive):
 		return NestedBelow(tx, e.Resource())
 	}
-	for _, drive := range SharedWith(tx, e.Drive) {
-		member, _ := MemberOf(tx, drive, e.Drive)
-		if member.Entry != "" && slices.Contains(Resource{e.Drive, member.Entry}.Ancestors(tx), e.Resource()) {
-			drives = append(drives, SharedWithin(tx, Entry{Folder: true, Shared: drive})...)
-		}
+	for _, drive := range MountedBelow(tx, e.Resource()) {
+		drives = append(drives, SharedWithin(tx, Entry{Folder: true, Shared: drive})...)
 	}
 	return drives
 }
 
-// check returns the reason why an entry cannot move as a whole.
-func (t Transfer) check(tx authz.Reader, e Entry) error {
-	inner := SharedWithin(tx, e)
-	for _, drive := range append([]authz.AccountID{t.From, t.To}, inner...) {
+// MountedBelow returns the shared folders whose entries are at any depth in a private folder, or in the trash.
+func MountedBelow(tx authz.Reader, folder Resource) []authz.AccountID {
+	account := folder.Drive
+	all := allIDsWithPrefix(tx, drivePrefix(sharedWithKeys, account))
+	if len(all) == 0 {
+		return nil
+	}
+	ConflictWithMoves(tx, account) // a new entry is in the root folder, or comes with a new member record
+	below, _ := ReadUnchecked(tx, func(tx authz.Reader) ([]authz.AccountID, error) {
+		return slices.DeleteFunc(all, func(drive authz.AccountID) bool {
+			member, _ := MemberOf(tx, drive, account)
+			return member.Entry == "" || !slices.Contains(Resource{account, member.Entry}.Ancestors(tx), folder)
+		}), nil
+	})
+	return below
+}
+
+// checkNoHandover returns ErrHandover if one of the drives is part of a handover.
+func checkNoHandover(tx authz.Reader, drives ...authz.AccountID) error {
+	for _, drive := range drives {
 		_, isSource := tx.Get(Handover{From: drive}.key())
 		if busy, err := isHandingOver(tx, drive); busy || isSource || err != nil {
 			return cmp.Or(err, ErrHandover)
+		}
+	}
+	return nil
+}
+
+// check returns the reason why an entry cannot move as a whole.
+func (t Transfer) check(tx authz.Reader, e Entry) error {
+	if err := checkNoHandover(tx, t.From, t.To); err != nil {
+		return err
+	}
+	inner := SharedWithin(tx, e)
+	if len(inner) > 0 {
+		Handovers(tx) // one that begins in any of thousands of inner folders changes this list
+		_, err := ReadUnchecked(tx, func(tx authz.Reader) (any, error) { return nil, checkNoHandover(tx, inner...) })
+		if err != nil {
+			return err
 		}
 	}
 	for _, r := range runningTransfers(tx) {
@@ -166,10 +195,13 @@ func (t Transfer) Begin(tx authz.ReadWriter, id, to authz.FileID, name string, a
 		return Entry{}, errors.Join(fmt.Errorf("%q is in the trash: %w", rec.Name, ErrNotFound), err)
 	}
 	old := rec.entry(t.From, t.Parent)
-	if _, err := ReadAll(tx, func(tx authz.Reader) (any, error) { return nil, t.check(tx, old) }); err != nil {
+	if err := t.check(tx, old); err != nil {
 		return Entry{}, fmt.Errorf("%q: %w", rec.Name, err)
 	}
-	if err := cmp.Or(checkFolder(tx, t.To, to, id), renameFileShare(tx, id, cmp.Or(name, rec.Name))); err != nil {
+	if err := checkFolder(tx, t.To, to, id); err != nil {
+		return Entry{}, err
+	}
+	if err := renameFileShare(tx, id, cmp.Or(name, rec.Name)); err != nil {
 		return Entry{}, err
 	}
 
@@ -213,25 +245,39 @@ func Backlogs(tx authz.Reader, transfer authz.FileID, limit int) (backlogs []Bac
 	return backlogs, nil
 }
 
-// Next returns up to limit entries of the backlog. Nothing else changes them meanwhile, so it reads without conflict detection.
+// Next returns up to limit entries of the backlog.
 func (b Backlog) Next(tx authz.Reader, limit int) ([]Entry, error) {
-	return ReadAll(tx, func(tx authz.Reader) (entries []Entry, _ error) {
-		if e, err := FindAny(tx, b.Folder); err == nil && !e.Folder && b.Cursor == "" {
-			return []Entry{e}, nil
+	if e, err := FindAny(tx, b.Folder); err == nil && !e.Folder && b.Cursor == "" {
+		return []Entry{e}, nil
+	}
+	if b.Folder == Trash && b.In == b.From {
+		return ReadAll(tx, func(tx authz.Reader) ([]Entry, error) { return b.list(tx, limit, b.wasDeletedInside) })
+	}
+	return b.list(tx, limit, func(authz.Reader, Entry) bool { return true })
+}
+
+func (b Backlog) list(tx authz.Reader, limit int, moves func(authz.Reader, Entry) bool) (entries []Entry, _ error) {
+	for e, err := range List(tx, b.In, b.Folder, b.Cursor) {
+		if err != nil {
+			return nil, err
 		}
-		for e, err := range List(tx, b.In, b.Folder, b.Cursor) {
-			if err != nil {
-				return nil, err
-			}
-			if b.Folder == Trash && b.In == b.From && !slices.Contains(foldersAround(tx, e.DeletedFrom), b.Top) {
-				continue
-			}
-			if entries = append(entries, e); len(entries) == limit {
-				break
-			}
+		if !moves(tx, e) {
+			continue
 		}
-		return entries, nil
-	})
+		entries = append(entries, e)
+		if len(entries) == limit {
+			break
+		}
+	}
+	return entries, nil
+}
+
+// wasDeletedInside reports whether an entry in the source's trash was deleted from the folder that moves.
+func (b Backlog) wasDeletedInside(tx authz.Reader, e Entry) bool {
+	// A folder that enters or leaves meanwhile changes a listing that the transfer reads. If it has not got that far, the entry
+	// stays in this trash, or moves to the other one, and is restored to that drive's root.
+	around, _ := ReadUnchecked(tx, func(tx authz.Reader) ([]authz.FileID, error) { return foldersAround(tx, e.DeletedFrom), nil })
+	return slices.Contains(around, b.Top)
 }
 
 // Move lets an entry of the backlog follow its folder. If it points to a shared folder, the caller must call Attach.

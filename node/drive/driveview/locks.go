@@ -108,7 +108,8 @@ func (v View) LockedError(locks []drivetree.Lock) error {
 	if len(locks) == 0 {
 		return nil
 	}
-	described, err := drivetree.ReadAll(v.Tx, func(tx authz.Reader) ([]api.FileLock, error) {
+	// This only words the refusal.
+	described, err := drivetree.ReadUnchecked(v.Tx, func(tx authz.Reader) ([]api.FileLock, error) {
 		v.Tx = tx
 		return v.DescribeLocks(locks)
 	})

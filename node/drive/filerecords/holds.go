@@ -156,7 +156,7 @@ func CheckNotHeld(tx authz.Reader, drive authz.AccountID) error {
 	}
 	moving, err := drivetree.IsMovingEntries(tx, drive)
 	if moving {
-		return errhint.Add(fmt.Errorf("%w while files are moved to a shared folder", ErrHeld), "try again in a minute")
+		return errhint.Add(errkind.Errorf(errkind.Unavailable, "%w while files are moved to a shared folder", ErrHeld), "try again in a minute")
 	}
 	return err
 }

@@ -153,7 +153,8 @@ func inOtherMessage(tx authz.Reader, id authz.FileID, origin string) (found auth
 // pinOtherMessages reports whether other messages than sent have a file, and pins their links. A logo can be in thousands, so it
 // reads them all only when the second one is sent.
 func pinOtherMessages(tx authz.ReadWriter, file File, sent authz.SentMessage) (found bool, _ error) {
-	other, err := drivetree.ReadAll(tx, func(tx authz.Reader) (authz.GrantFile, error) {
+	// If this misses a concurrent message, planPins still finds both before the file's next version.
+	other, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (authz.GrantFile, error) {
 		return inOtherMessage(tx, file.ID, sent.Origin())
 	})
 	if err != nil || other.Mode != authz.Following || other.Newest {
@@ -165,7 +166,7 @@ func pinOtherMessages(tx authz.ReadWriter, file File, sent authz.SentMessage) (f
 
 // pinLinks pins the live links of a file that must not follow s. If s is nil, it pins those that must not follow any change.
 func pinLinks(tx authz.ReadWriter, file File, s *saving) error {
-	pins, err := drivetree.ReadAll(tx, func(tx authz.Reader) ([]pin, error) { return planPins(tx, file, s) })
+	pins, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) ([]pin, error) { return planPins(tx, file, s) })
 	if err != nil {
 		return err
 	}
@@ -269,7 +270,12 @@ func (l liveLink) objectionTo(tx authz.Reader, file File, s *saving) authz.PinCa
 
 // closeFolderLinks closes the links to a folder that has got editors whom their owners have not accepted.
 func closeFolderLinks(tx authz.ReadWriter, folder authz.FileID, t drivetree.Transfer) error {
-	links, err := drivetree.ReadAll(tx, func(tx authz.Reader) (links []authz.GrantID, _ error) {
+	count, err := drivetree.ReadAll(tx, func(tx authz.Reader) (int, error) { return authz.CountGrantsOfFile(tx, folder), nil })
+	if err != nil || count == 0 {
+		return err
+	}
+	// A new link changes that count, and a change of members the drives' records, which the transfer has read.
+	links, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (links []authz.GrantID, _ error) {
 		isOpen := func(f authz.GrantFile) bool {
 			return f.File == folder && f.RevokedAt.IsZero() && f.Cause == "" && len(f.Kept) == 0
 		}

@@ -109,7 +109,8 @@ func RecordDecisions(tx authz.ReadWriter, id authz.GrantID, file authz.FileID) e
 		if e, _ := drivetree.FindAny(tx, file); e.DeletedFrom == drivetree.Attachments {
 			f.Container = Attachments
 		}
-		mustPin, err := drivetree.ReadAll(tx, func(tx authz.Reader) (bool, error) {
+		// A concurrent message pins the link itself.
+		mustPin, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (bool, error) {
 			return liveLink{*granted, g}.isMailedForOneVersion(tx, f.file(file))
 		})
 		if err != nil || !mustPin {

@@ -20,6 +20,7 @@ const transferBatch = 50
 // A transferer works on one transfer in one transaction.
 type transferer struct {
 	tx       *replication.Tx
+	isFirst  bool           // the transaction that begins the transfer
 	budget   int            // entries and versions
 	unnested []authz.FileID // shared folders that have left their parent
 }
@@ -41,7 +42,7 @@ func BeginTransfer(
 		return moved, false, err
 	}
 
-	w := &transferer{tx: tx, budget: limit}
+	w := &transferer{tx: tx, isFirst: true, budget: limit}
 	if !moved.Folder {
 		t.Root().Enter(tx, moved, e.Name)
 	} else if err := w.enterFolder(t.Root(), moved, e.Name); err != nil {
@@ -135,13 +136,15 @@ func (w *transferer) enterFolder(b drivetree.Backlog, e drivetree.Entry, name st
 // attach is Backlog.Attach, and also moves the folder's usage. A hold follows the folder, whose own members keep it.
 func (w *transferer) attach(b drivetree.Backlog, e drivetree.Entry) (isAffected bool, err error) {
 	before := drivetree.QuotaHolder(w.tx, e.Shared)
-	usage, err := drivetree.ReadAll(w.tx, func(tx authz.Reader) (int64, error) { return nestedUsage(tx, e.Shared) })
+	isAffected, err = b.Attach(w.tx, e)
 	if err != nil {
 		return false, err
 	}
-	isAffected, err = b.Attach(w.tx, e)
-	after := drivetree.QuotaHolder(w.tx, e.Shared)
-	if after != before {
+	if after := drivetree.QuotaHolder(w.tx, e.Shared); after != before {
+		usage, err := w.usageOf(e.Shared)
+		if err != nil {
+			return false, err
+		}
 		w.tx.Add(SpaceKey(before), -usage)
 		w.tx.Add(SpaceKey(after), usage)
 	}
@@ -151,14 +154,29 @@ func (w *transferer) attach(b drivetree.Backlog, e drivetree.Entry) (isAffected 
 	if hold := holdLeftBy(w.tx, b.Transfer); b.LeavesHold && hold != nil && !isAffected && !hasKey(w.tx, holdKey(e.Shared)) {
 		w.tx.Put(holdKey(e.Shared), hold)
 	}
-	return isAffected, err
+	return isAffected, nil
+}
+
+// usageOf is pooledUsage for a transaction that may be one of several.
+func (w *transferer) usageOf(drive authz.AccountID) (int64, error) {
+	read := func(tx authz.Reader) (int64, error) { return pooledUsage(tx, drive) }
+	if w.isFirst {
+		return drivetree.ReadAll(w.tx, read)
+	}
+	// Nobody can store anything in a running transfer, and no limit may stop one.
+	return drivetree.ReadUnchecked(w.tx, read)
 }
 
 // nestedUsage returns how much a shared folder, and those inside it, add to the usage of the folder above.
-func nestedUsage(tx authz.Reader, drive authz.AccountID) (bytes int64, _ error) {
+func nestedUsage(tx authz.Reader, drive authz.AccountID) (int64, error) {
 	if drivetree.QuotaHolder(tx, drive) == drive {
 		return 0, nil
 	}
+	return pooledUsage(tx, drive)
+}
+
+// pooledUsage returns the usage of a shared folder, and of those inside it that have no quota of their own.
+func pooledUsage(tx authz.Reader, drive authz.AccountID) (bytes int64, _ error) {
 	prefix := chargedKey(drive, cid.Undef)
 	for _, size := range tx.Scan(prefix, replication.PrefixEnd(prefix)) {
 		bytes += decodeCounter(size)
@@ -258,20 +276,15 @@ func (w *transferer) moveFile(b *drivetree.Backlog, e drivetree.Entry) (finished
 func (w *transferer) beginFile(b *drivetree.Backlog, e drivetree.Entry, f fileRecord, path []string) error {
 	f.Account = string(b.Into)
 	save(w.tx, fileKey(e.ID), f)
-	if hasMembers(w.tx, e.ID) {
-		err := drivetree.SetFileGrantee(w.tx, e.ID, drivetree.Grantee{Account: b.Into}) // an owner is not a member of their own file
-		if err == nil && b.EndsShares {
-			err = drivetree.EndSharesOfOthers(w.tx, e.ID, b.Into)
-		}
-		if err != nil {
-			return err
-		}
+	if err := b.MoveShares(w.tx, e.ID); err != nil {
+		return err
 	}
 	if !b.LeavesCopies && !b.LeavesHold {
 		return nil
 	}
 
-	isColleagues, err := drivetree.ReadAll(w.tx, func(tx authz.Reader) (bool, error) {
+	// A new version changes the file's record, which has been read.
+	isColleagues, err := drivetree.ReadUnchecked(w.tx, func(tx authz.Reader) (bool, error) {
 		for v, err := range Versions(tx, e.ID) {
 			if err != nil || drivetree.CurrentAccount(tx, v.By) != b.By {
 				return true, err

@@ -302,7 +302,7 @@ func (p *preview) rewind(folder authz.FileID, at time.Time) error {
 // share previews only the start of the handover, because the entries inside keep their own links and members.
 func (p *preview) share(folder drivetree.Entry) error {
 	tx := p.after
-	err := tx.folders.Members.BeginHandover(tx.Tx, tx.caller, folder.ID, drivetree.SharedWith(tx, tx.caller.Account), tx.newID, tx.Now)
+	_, err := tx.folders.Members.BeginHandover(tx.Tx, tx.caller, folder.ID, tx.newID, tx.Now)
 	if err != nil {
 		return err
 	}
@@ -317,11 +317,10 @@ func (p *preview) changeFolder(folder driveview.Entry, change func(authz.Account
 	tx := p.after
 	id := cmp.Or(folder.Shared, authz.AccountID(folder.ID))
 	if folder.Shared == "" {
-		err := tx.folders.Members.BeginHandover(tx.Tx, tx.caller, folder.ID, drivetree.SharedWith(tx, tx.caller.Account), tx.newID, tx.Now)
+		handover, err := tx.folders.Members.BeginHandover(tx.Tx, tx.caller, folder.ID, tx.newID, tx.Now)
 		if err != nil {
 			return err
 		}
-		handover := drivetree.Handover{From: folder.Drive, To: id}
 		if p.incomplete, err = filerecords.HandOver(tx.Tx, handover, tx.transferLimit, drivetree.Actor{At: tx.Now}); err != nil {
 			return err
 		}

@@ -183,7 +183,7 @@ func (tx *Tx) applyStep(s api.DriveStep, ids []authz.FileID, actor drivetree.Act
 		tx.noteCopy(target.ID, cmp.Or(s.Version, target.Version))
 		return copyFile(tx.Tx, target, s, destDrive, folder, ids[0], actor)
 	}
-	if err := tx.prepareMove(target.Entry, destDrive, folder); err != nil {
+	if err := tx.view.RequireMovable(target.Entry, destDrive, tx.Now); err != nil {
 		return drivetree.Entry{}, err
 	}
 	if destDrive == target.Drive {
@@ -354,8 +354,8 @@ func (f *Folders) checkUnchanged(tx *replication.Tx, v view, steps []api.DriveSt
 		}
 
 		// The changes inside a nested folder are in another feed.
-		if nested, err := nestedWithin(tx, target.Entry); err != nil || len(nested) > 0 {
-			return cmp.Or(err, errContainsShared)
+		if len(nestedWithin(tx, target.Entry)) > 0 {
+			return errContainsShared
 		}
 
 		changes, _, err := drivetree.Changes(tx, target.Drive, since.Position(), 0, budget)

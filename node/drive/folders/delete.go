@@ -180,6 +180,11 @@ func (a Admin) sharedFolderOf(
 	}
 
 	err = a.Cluster.ViewFresh(ctx, filerecords.ErrNoFile, func(tx *replication.Tx) error {
+		if e, err := drivetree.FindAny(tx, id); err == nil {
+			if err := drivetree.CheckNotInHandover(tx, e.Drive, e); err != nil {
+				return err
+			}
+		}
 		f, _, err := filerecords.NewestIncludingTrash(tx, id)
 		if err != nil {
 			return err

@@ -31,11 +31,7 @@ func (f *Folders) reportDeletionImpact(
 	drives := map[authz.AccountID]bool{}
 	tops := slices.Clone(deleted)
 	for _, e := range deleted {
-		nested, err := nestedWithin(tx, e)
-		if err != nil {
-			return err
-		}
-		for _, drive := range nested {
+		for _, drive := range nestedWithin(tx, e) {
 			tops = append(tops, driveview.SharedRoot(drive))
 		}
 	}

@@ -196,17 +196,6 @@ func (f *Folders) Locks(ctx context.Context, caller authtypes.Caller) (result ap
 	return result, err
 }
 
-// prepareMove fails if a lock keeps an entry from moving to a folder of a drive. The folder is empty for a rename.
-func (tx *Tx) prepareMove(e drivetree.Entry, drive authz.AccountID, folder authz.FileID) error {
-	if err := tx.view.RequireMovable(e, drive, tx.Now); err != nil {
-		return err
-	}
-	if folder == "" || folder == e.Parent {
-		return nil
-	}
-	return drivetree.NoteMoveOfLocks(tx, e, tx.Now)
-}
-
 // OthersLock returns the lock that makes an item read-only for the caller, if there is one.
 func (tx *Tx) OthersLock(item Item) (_ drivetree.Lock, isLocked bool) {
 	if item.Folder {
@@ -228,16 +217,16 @@ func (tx *Tx) lockMark(folder drivetree.Resource) uint64 {
 	}
 	marks := map[drivetree.Resource]uint64{}
 	// A failed read also fails tx. An ETag is compared as of the snapshot, so a concurrent lock need not conflict.
-	_ = tx.DryRun(func(unlimited *replication.Tx) error {
-		for _, l := range drivetree.IndexedLocks(unlimited, folder.Drive) {
+	_ = tx.WithoutConflictDetection(func() error {
+		for _, l := range drivetree.IndexedLocks(tx, folder.Drive) {
 			if !l.IsLocked {
 				continue
 			}
 			above := []drivetree.Resource{folder}
 			if !isRoot {
-				above = l.File.Ancestors(unlimited)
+				above = l.File.Ancestors(tx)
 			}
-			mark := l.Mark(unlimited)
+			mark := l.Mark(tx.Tx)
 			for _, ancestor := range above {
 				marks[ancestor] += mark
 			}

@@ -30,15 +30,21 @@ func (tx *Tx) transfer(e drivetree.Entry, to drivetree.Resource, name string, id
 	if err := tx.folders.Cluster.RequireFormat(replication.Format060, "move into or out of a shared folder"); err != nil {
 		return e, err
 	}
-	if err := cmp.Or(checkNoClosedWithin(tx.Tx, e), tx.checkQuotaFor(e, to.Drive)); err != nil {
+	if err := checkNoClosedWithin(tx.Tx, e); err != nil {
+		return e, err
+	}
+	if err := tx.checkQuotaFor(e, to.Drive); err != nil {
 		return e, err
 	}
 	moved, done, err := filerecords.BeginTransfer(tx.Tx, id, e, to, name, tx.transferLimit, drivetx.ActorOf(tx, tx.caller, tx.Now))
+	if err != nil {
+		return e, err
+	}
 	if !done {
 		tx.unfinished = append(tx.unfinished, id)
 	}
 	tx.transferred = append(tx.transferred, string(moved.Resource().ID))
-	return moved, err
+	return moved, nil
 }
 
 // checkQuotaFor fails unless all of an entry fits into a drive. The rest of a transfer is never refused.
@@ -47,14 +53,22 @@ func (tx *Tx) checkQuotaFor(e drivetree.Entry, drive authz.AccountID) error {
 	if err != nil || quota <= 0 || drivetree.QuotaHolder(tx, e.Drive) == drivetree.QuotaHolder(tx, drive) {
 		return err
 	}
-	excess, err := drivetree.ReadAll(tx, func(tx authz.Reader) (int64, error) {
-		size, err := filerecords.TransferSize(tx, e, drive)
-		return min(size, filerecords.Space(tx, drive)+size-quota), err
+	// The commit enforces the quota for what moves in this transaction. The rest of a large folder can exceed it by as much as
+	// others store until that has arrived.
+	var size, used int64
+	err = tx.WithoutConflictDetection(func() (err error) {
+		used = filerecords.Space(tx, drive)
+		size, err = filerecords.TransferSize(tx, e, drive)
+		return err
 	})
-	if excess > 0 {
+	if err != nil || size == 0 {
+		return err
+	}
+	if used+size > quota {
 		return blobs.QuotaErrorFor(tx, drive, replication.ErrBound)
 	}
-	return err
+	tx.quotaDrives = append(tx.quotaDrives, drive)
+	return blobs.EnforceQuota(tx.Tx, drive)
 }
 
 // finishTransfers completes moves between drives. Small ones share a transaction, unless that has failed.

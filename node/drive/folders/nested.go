@@ -31,23 +31,18 @@ var (
 		`its owner or an operator can run "valise reopen"`)
 )
 
-// nestedWithin returns the nested folders that are moved or deleted with an entry. There may be more than a write transaction
-// can scan, so it reads without conflict detection.
-func nestedWithin(tx *replication.Tx, e drivetree.Entry) (nested []authz.AccountID, err error) {
+// nestedWithin returns the nested folders that are moved or deleted with an entry.
+func nestedWithin(tx *replication.Tx, e drivetree.Entry) (nested []authz.AccountID) {
 	if !e.Folder {
-		return nil, nil
+		return nil
 	}
 	if e.Shared != "" {
 		if folder, _ := drivetree.Nested(tx, e.Shared); folder.Entry != e.ID { // only a member's own entry
-			return nil, nil
+			return nil
 		}
 		nested = append(nested, e.Shared)
 	}
-	err = tx.DryRun(func(tx *replication.Tx) error {
-		nested = append(nested, drivetree.NestedBelow(tx, e.Resource())...)
-		return nil
-	})
-	return nested, err
+	return append(nested, drivetree.NestedBelow(tx, e.Resource())...)
 }
 
 // checkNestedWithin fails unless an account has a right in all of nestedWithin.
@@ -55,20 +50,24 @@ func checkNestedWithin(tx *replication.Tx, account authz.AccountID, e drivetree.
 	if e.Drive == account {
 		return nil
 	}
-	nested, err := nestedWithin(tx, e)
-	if slices.ContainsFunc(nested, func(drive authz.AccountID) bool { return drivetree.RightOf(tx, account, drive) < right }) {
+	lacksRight := func(drive authz.AccountID) bool { return drivetree.RightOf(tx, account, drive) < right }
+	if slices.ContainsFunc(nestedWithin(tx, e), lacksRight) {
 		return errContainsRestricted
 	}
-	return err
+	return nil
 }
 
 // checkNoClosedWithin must precede the deletion of a folder, and its move to another drive. The user may not see a closed entry,
-// and its copy would be open. Like nestedWithin, it reads without conflict detection.
+// and its copy would be open.
 func checkNoClosedWithin(tx *replication.Tx, e drivetree.Entry) error {
 	if !e.Folder || !closure.MayExist(tx, closure.Entry) {
 		return nil
 	}
-	return tx.DryRun(func(tx *replication.Tx) error {
+	// Only a restore closes an entry that is not new, so another one can only be moved in.
+	for _, drive := range append(nestedWithin(tx, e), e.Resource().Drive) {
+		drivetree.ConflictWithMoves(tx, drive)
+	}
+	return tx.WithoutConflictDetection(func() error {
 		found, err := drivetree.ContainsClosed(tx, e.Resource())
 		if found {
 			return errContainsClosed
@@ -79,12 +78,8 @@ func checkNoClosedWithin(tx *replication.Tx, e drivetree.Entry) error {
 
 // subtreeFiles returns the files that are permanently deleted with an entry or a trash.
 func subtreeFiles(tx *replication.Tx, e drivetree.Entry) (files []drivetree.Entry, err error) {
-	nested, err := nestedWithin(tx, e)
-	if err != nil {
-		return nil, err
-	}
 	tops := []drivetree.Entry{e}
-	for _, drive := range nested {
+	for _, drive := range nestedWithin(tx, e) {
 		tops = append(tops, contentsOf(drive)...)
 	}
 	for _, top := range tops {
@@ -107,7 +102,7 @@ func contentsOf(drive authz.AccountID) []drivetree.Entry {
 // purgeNested permanently deletes the nested folders within an entry or a trash, the innermost first.
 func (f *Folders) purgeNested(ctx context.Context, by purger, e drivetree.Entry, deletedBy string, check purgeCheck) error {
 	nested, err := records.Read(f.Cluster.Ledger, func(tx *replication.Tx) ([]authz.AccountID, error) {
-		return nestedWithin(tx, e)
+		return nestedWithin(tx, e), nil
 	})
 	if err != nil {
 		return err

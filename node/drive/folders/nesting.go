@@ -25,7 +25,8 @@ func (tx *Tx) checkMoves() error {
 
 // checkNesting returns drivetree.ErrDeep if a folder does not fit where a transaction has put it. A folder that is
 // no deeper than before always fits. The folder's contents are read from the committed state, because an Update
-// cannot scan that many keys.
+// cannot scan that many keys. A concurrent move is detected. A folder that is created inside meanwhile can exceed the limit, and
+// then accepts nothing until it is moved up.
 func (f *Folders) checkNesting(tx authz.Reader, folder drivetree.Entry) error {
 	depth, err := drivetree.Depth(tx, folder.ID)
 	if err != nil {
@@ -46,6 +47,7 @@ func (f *Folders) checkNesting(tx authz.Reader, folder drivetree.Entry) error {
 		if before, err := drivetree.FindAny(committed, folder.ID); err == nil { // it may have been in another drive
 			folder = before
 		}
+		drivetree.ConflictWithMoves(tx, folder.Drive)
 		return drivetree.CheckNesting(committed, folder.Drive, folder.ID, depth)
 	})
 }

@@ -32,8 +32,9 @@ func markIfDerived(tx *replication.Tx, e *drivetree.Entry, previousName string) 
 		return nil
 	}
 	var receiver authz.FileID
-	err := tx.DryRun(func(unlimited *replication.Tx) (err error) {
-		receiver, err = linkstate.ReceiverOfOriginal(unlimited, *e, previousName)
+	// The original was committed before the user could open it. A later change of its mark calls drivetree.RerunSavesBeside.
+	err := tx.WithoutConflictDetection(func() (err error) {
+		receiver, err = linkstate.ReceiverOfOriginal(tx, *e, previousName)
 		return err
 	})
 	if err != nil || receiver == "" {
@@ -52,8 +53,8 @@ func (nv *newVersion) reportOmission(tx *replication.Tx, e drivetree.Entry) erro
 	if !isReceived(e) || nv.caller.IsOutsider() {
 		return nil
 	}
-	return tx.DryRun(func(unlimited *replication.Tx) (err error) {
-		nv.entry.Outsiders, err = nv.folders.newMarker(unlimited, nv.caller, nv.Now).mark(nv.entry.ID)
+	return tx.WithoutConflictDetection(func() (err error) { // nothing that is stored depends on it
+		nv.entry.Outsiders, err = nv.folders.newMarker(tx, nv.caller, nv.Now).mark(nv.entry.ID)
 		return err
 	})
 }
@@ -73,13 +74,12 @@ func receiverOf(tx authz.Reader, file authz.FileID) (authz.FileID, error) {
 
 // markCopy gives a new file the mark of its source.
 func (tx *Tx) markCopy(source, copied authz.FileID, actor drivetree.Actor) error {
-	return tx.folders.Cluster.Ledger.View(func(committed *replication.Tx) error {
-		receiver, err := receiverOf(committed, source)
-		if err != nil {
-			return err
-		}
-		return markNewFile(tx, copied, receiver, actor)
-	})
+	// The mark is in the source's entry, which the copy has read. Only that of an old upload depends on links, and never changes.
+	receiver, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (authz.FileID, error) { return receiverOf(tx, source) })
+	if err != nil {
+		return err
+	}
+	return markNewFile(tx, copied, receiver, actor)
 }
 
 // withReceivers sets the ReceivedIn field of files, which is missing from past states and from old uploads.

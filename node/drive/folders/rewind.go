@@ -157,9 +157,9 @@ func (pv *pastView) planRewind(folder authz.FileID, now time.Time) (changed []dr
 }
 
 // mayReturn reports whether a rewind may take an entry back to a drive. It must not undo a restriction.
-func (pv *pastView) mayReturn(current drivetree.Entry, drive authz.AccountID) bool {
+func (v view) mayReturn(current drivetree.Entry, drive authz.AccountID) bool {
 	return current.Drive == drive ||
-		drivetree.RightOf(pv.Tx, pv.Account, current.Drive) >= drivetree.Write && !drivetree.LeavesRestriction(pv.Tx, current.Drive, drive)
+		drivetree.RightOf(v.Tx, v.Account, current.Drive) >= drivetree.Write && !drivetree.LeavesRestriction(v.Tx, current.Drive, drive)
 }
 
 // nameTakenByNewEntry reports whether an entry's old name now belongs to a newer entry, which keeps it.
@@ -196,12 +196,15 @@ func (tx *Tx) restoreEntry(current, past drivetree.Entry, isFirstRound bool) err
 	if _, err := drivetree.Child(tx, past.Drive, past.Parent, past.Name); !isFirstRound && err == nil {
 		return nil // the entry has its old name already, or another entry keeps it
 	}
+	if !tx.view.mayReturn(current, past.Drive) {
+		return nil // it has been moved since the plan was made
+	}
 	inside, err := tx.view.InScope(past)
 	right := min(drivetree.RightOf(tx, tx.caller.Account, past.Drive), drivetree.RightOf(tx, tx.caller.Account, current.Drive))
 	if err != nil || !inside || right < drivetree.Write {
 		return cmp.Or(err, driveview.ErrReadOnly)
 	}
-	if err := tx.prepareMove(current, past.Drive, past.Parent); err != nil {
+	if err := tx.view.RequireMovable(current, past.Drive, tx.Now); err != nil {
 		return err
 	}
 

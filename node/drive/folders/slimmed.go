@@ -117,9 +117,8 @@ func checkVersionNotOnlyCopy(tx authz.Reader, file authz.FileID, root cid.Cid) e
 
 // expirableIn returns an expired entry of the trash or, if it has files that are exempt, its other files.
 func expirableIn(tx *replication.Tx, e drivetree.Entry, now time.Time) (expirable []drivetree.Entry, isKept bool, err error) {
-	nested, err := nestedWithin(tx, e)
-	if err != nil || slices.ContainsFunc(nested, func(id authz.AccountID) bool { return filerecords.Held(tx, id) }) {
-		return nil, true, err
+	if slices.ContainsFunc(nestedWithin(tx, e), func(id authz.AccountID) bool { return filerecords.Held(tx, id) }) {
+		return nil, true, nil
 	}
 	files, err := subtreeFiles(tx, e)
 	if err != nil {

@@ -89,19 +89,9 @@ func (f *Folders) CatchUp(ctx context.Context) error {
 
 // Update runs fn in an atomic write transaction. fn may run several times.
 func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*Tx) error) error {
-	// List the caller's shared folders in advance, because there may be more than a write transaction can scan.
-	var shared []authz.AccountID
-	err := f.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		shared = drivetree.SharedWith(tx, caller.Account)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-
 	var tx *Tx
 	base := f.begin(caller)
-	err = drivetx.Update(ctx, f.Cluster, caller, func(ledger *replication.Tx) error {
+	err := drivetx.Update(ctx, f.Cluster, caller, func(ledger *replication.Tx) error {
 		tx = base.withLedger(ledger)
 		if err := fn(tx); err != nil {
 			return tx.afterUnfinished(err)
@@ -113,7 +103,7 @@ func (f *Folders) Update(ctx context.Context, caller authtypes.Caller, fn func(*
 		if !slices.ContainsFunc(tx.deleted, isPrivateFolder) {
 			return nil
 		}
-		return tx.view.checkSharedNotTrashed(shared)
+		return tx.view.checkSharedNotTrashed()
 	})
 
 	if err == nil {

@@ -211,6 +211,15 @@ func checkStillTrashed(tx *replication.Tx, by purger, id authz.FileID) error {
 	return err
 }
 
+// checkPurgeable is checkStillTrashed for an entry that was listed in a drive. If it has moved to another one with its trash, the
+// rest of that listing is outdated, and the purger may have no right there.
+func checkPurgeable(tx *replication.Tx, by purger, drive authz.AccountID, id authz.FileID) error {
+	if e, err := drivetree.FindAny(tx, id); err == nil && e.Drive != drive {
+		return drivetree.ErrHandover
+	}
+	return checkStillTrashed(tx, by, id)
+}
+
 // purgeBatchSize is the number of entries that purge lists at a time.
 const purgeBatchSize = 1000
 
@@ -260,7 +269,7 @@ func (f *Folders) purgeFolders(
 		if i > unfinished {
 			return nil
 		}
-		err := checkStillTrashed(tx, by, folders[i])
+		err := checkPurgeable(tx, by, owner, folders[i])
 		if errors.Is(err, filerecords.ErrNoFile) {
 			return nil
 		}
@@ -286,7 +295,7 @@ func (f *Folders) purgeFiles(
 	}
 	files, refusal := f.withoutRetained(ctx, owner, files...)
 	err := blobs.DeleteEach(ctx, f.Cluster.Ledger, files, func(tx *replication.Tx, id authz.FileID) error {
-		if err := checkStillTrashed(tx, by, id); err != nil {
+		if err := checkPurgeable(tx, by, owner, id); err != nil {
 			return err
 		}
 		return blobs.BeginDeletion(tx, event.WithNewKey(), owner, id, now, deletedBy)
@@ -339,21 +348,14 @@ func (f *Folders) TrashDays() (days int, err error) {
 
 // checkSharedNotTrashed rejects a transaction that has moved an ancestor of one of the account's shared folders to the
 // trash.
-func (v view) checkSharedNotTrashed(shared []authz.AccountID) error {
-	for _, id := range shared {
+func (v view) checkSharedNotTrashed() error {
+	for _, id := range drivetree.MountedBelow(v.Tx, drivetree.Resource{Drive: v.Account, ID: drivetree.Trash}) {
 		mount, err := v.ByID(drivetree.SharedTop(id))
 		if err != nil || mount.Drive != v.Account {
 			continue // the account has just lost access to it, or it is nested
 		}
-		live, err := drivetree.IsLive(v.Tx, mount.ID)
-		if err != nil {
-			return err
-		}
-		if !live {
-			err := errkind.Errorf(errkind.Blocked, "the shared folder %q is inside a folder that would be deleted", mount.Name)
-			return errhint.Add(err,
-				"move the shared folder elsewhere, or leave it first")
-		}
+		err = errkind.Errorf(errkind.Blocked, "the shared folder %q is inside a folder that would be deleted", mount.Name)
+		return errhint.Add(err, "move the shared folder elsewhere, or leave it first")
 	}
 	return nil
 }

@@ -56,9 +56,12 @@ func (a Admin) Undelete(ctx context.Context, r api.UndeleteRequest) (result api.
 	}
 
 	result.ClosedLinks, err = a.closeLinks(ctx, plan)
-	if err == nil {
-		err = a.restoreDeleted(ctx, plan)
+	if err != nil {
+		return result, records.WithHint(err)
 	}
+	overtaken, err := a.restoreDeleted(ctx, plan)
+	result.Restored -= overtaken
+	result.Left += overtaken
 	return result, records.WithHint(err)
 }
 
@@ -191,18 +194,23 @@ func (a Admin) closeLinks(ctx context.Context, plan *undeletion) (count int, err
 	})...)
 }
 
-func (a Admin) restoreDeleted(ctx context.Context, plan *undeletion) error {
+// restoreDeleted leaves the entries in the trash whose folder has been deleted or has moved to another drive since the plan was
+// made, and returns their number. Other links than the closed ones could serve them.
+func (a Admin) restoreDeleted(ctx context.Context, plan *undeletion) (overtaken int, _ error) {
 	event, actor := a.NewEvent(adminlog.FileUndeleted), drivetree.Actor{Account: a.By, At: a.Cluster.Now()}
+	isOvertaken := make([]bool, len(plan.entries))
 	errs := a.Cluster.Ledger.UpdateEach(ctx, len(plan.entries), func(tx *replication.Tx, i int) error {
 		e := plan.entries[i]
 		if err := a.Session.Check(tx); err != nil {
 			return err
 		}
-		if _, err := drivetree.FindAny(tx, e.ID); errors.Is(err, drivetree.ErrNotFound) { // it has just been purged
+		current, err := drivetree.FindAny(tx, e.ID)
+		if errors.Is(err, drivetree.ErrNotFound) { // it has just been purged
 			return nil
 		}
-		if drivetree.TrashedAncestor(tx, destinationOf(tx, e).ID) != "" {
-			return errkind.Errorf(errkind.Conflict, "a folder was deleted meanwhile, so try again")
+		isOvertaken[i] = current.Drive != e.Drive || drivetree.TrashedAncestor(tx, destinationOf(tx, e).ID) != ""
+		if err != nil || isOvertaken[i] {
+			return err
 		}
 		if _, err := filerecords.Untrash(tx, e.Drive, e.ID, actor); err != nil {
 			return err
@@ -211,7 +219,12 @@ func (a Admin) restoreDeleted(ctx context.Context, plan *undeletion) error {
 		return nil
 	})
 	notifyErr := a.Update(ctx, func(tx *replication.Tx) error { return a.notifyOfUndeletion(tx, plan, plan.user) })
-	return cmp.Or(cmp.Or(errs...), notifyErr)
+	for _, is := range isOvertaken {
+		if is {
+			overtaken++
+		}
+	}
+	return overtaken, cmp.Or(cmp.Or(errs...), notifyErr)
 }
 
 func (a Admin) notifyOfUndeletion(tx authz.ReadWriter, plan *undeletion, to authz.AccountID) error {

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -58,67 +59,55 @@ func (s *Members) handOverAndShare(
 	now, entryID := s.Cluster.Now(), filerecords.NewFileID()
 	event := operator.ForCaller(s.Cluster, caller).NewEvent(adminlog.FolderShared).Of(caller.Account)
 
-	// List the caller's shared folders in advance, because there may be more than a write transaction can scan.
-	var shared []authz.AccountID
-	var isRetry bool
+	// An Update that writes nothing is confirmed too, so a retry needs no other transaction to be recognised.
 	var source authz.AccountID
-	_ = s.Cluster.CatchUp(ctx)
-	err := drivetx.View(ctx, s.Cluster, func(tx *replication.Tx) error {
-		shared = drivetree.SharedWith(tx, caller.Account)
-		isRetry = folder != caller.Account && drivetree.RightOf(tx, caller.Account, folder) > driveview.NoRight
-		source = caller.Account
-		if nested, isNested := drivetree.Nested(tx, folder); isNested {
-			source = nested.Parent
-		} else if e, err := drivetree.FindAny(tx, authz.FileID(folder)); err == nil {
-			source = e.Drive
+	var others []drivetree.Invitation
+	err := drivetx.Update(ctx, s.Cluster, caller, func(tx *replication.Tx) error {
+		isRetry := folder != caller.Account && drivetree.RightOf(tx, caller.Account, folder) > driveview.NoRight
+		if isRetry {
+			nested, _ := drivetree.Nested(tx, folder)
+			source = cmp.Or(nested.Parent, caller.Account)
+			others = members
+			return nil
 		}
-		if !isRetry { // the caller is or becomes a manager, so ignore any right that was requested for them
-			members = withoutAccount(tx, members, caller.Account)
-		}
-		return nil
+
+		others = withoutAccount(tx, members, caller.Account) // the caller is or becomes a manager, whatever was requested
+		return auditlog.RecordMembers(tx, event, func(tx authz.ReadWriter) error {
+			handover, err := s.BeginHandover(tx, caller, authz.FileID(folder), entryID, now)
+			if err != nil {
+				return err
+			}
+			source = handover.From
+			return checkGroups(tx, others) // the conversion cannot be undone later
+		})
 	})
 	if err != nil {
 		return err
 	}
 
-	begin := func(tx *replication.Tx) error {
-		return auditlog.RecordMembers(tx, event, func(tx authz.ReadWriter) error {
-			if err := s.BeginHandover(tx, caller, authz.FileID(folder), shared, entryID, now); err != nil {
-				return err
-			}
-			return checkGroups(tx, members) // the conversion cannot be undone later
-		})
-	}
-	if !isRetry {
-		if err := drivetx.Update(ctx, s.Cluster, caller, begin); err != nil {
-			return err
-		}
-	}
-
 	if err := s.finishHandovers(ctx, source); err != nil {
 		return err
 	}
-	return s.changeMembers(ctx, caller, folder, members)
+	return s.changeMembers(ctx, caller, folder, others)
 }
 
-// BeginHandover makes a folder a shared one that is still empty, with its mount point at entryID. shared lists the caller's
-// shared folders.
+// BeginHandover makes a folder a shared one that is still empty, with its mount point at entryID.
 func (s *Members) BeginHandover(
-	tx authz.ReadWriter, caller authtypes.Caller, id authz.FileID, shared []authz.AccountID, entryID authz.FileID, now time.Time,
-) error {
-	folder, err := s.findShareable(driveview.Of(tx, caller), id, shared)
+	tx authz.ReadWriter, caller authtypes.Caller, id, entryID authz.FileID, now time.Time,
+) (drivetree.Handover, error) {
+	folder, err := s.findShareable(driveview.Of(tx, caller), id)
 	if err != nil {
-		return err
+		return drivetree.Handover{}, err
 	}
 	handover := drivetree.Handover{From: folder.Drive, To: authz.AccountID(id)}
 	if folder.Drive != caller.Account {
-		return handover.BeginNested(tx, folder.Name, entryID, drivetx.ActorOf(tx, caller, now))
+		return handover, handover.BeginNested(tx, folder.Name, entryID, drivetx.ActorOf(tx, caller, now))
 	}
 	owner, err := createShared(tx, caller.Account, drivetree.SharedFolder{Drive: handover.To, Name: folder.Name, Created: now}, entryID)
 	if err != nil {
-		return err
+		return handover, err
 	}
-	return handover.Begin(tx, owner, drivetx.ActorOf(tx, caller, now))
+	return handover, handover.Begin(tx, owner, drivetx.ActorOf(tx, caller, now))
 }
 
 // checkGroups checks that a folder can be shared with each of the groups among members.
@@ -135,7 +124,7 @@ func checkGroups(tx authz.Reader, members []drivetree.Invitation) error {
 }
 
 // findShareable returns a folder that can be converted to a shared folder.
-func (s *Members) findShareable(v driveview.View, id authz.FileID, shared []authz.AccountID) (driveview.Entry, error) {
+func (s *Members) findShareable(v driveview.View, id authz.FileID) (driveview.Entry, error) {
 	folder, err := v.Find(id)
 	if err != nil {
 		return folder, err
@@ -147,8 +136,7 @@ func (s *Members) findShareable(v driveview.View, id authz.FileID, shared []auth
 		return folder, err
 	}
 
-	v.Scope = folder.ID // from here on, v finds only entries inside the folder
-	for _, other := range shared {
+	for _, other := range drivetree.MountedBelow(v.Tx, folder.Resource()) {
 		inner, err := v.Find(drivetree.SharedTop(other))
 		if err != nil || inner.Drive != v.Account {
 			continue

@@ -145,7 +145,7 @@ func (s *Members) changeMembers(
 		changes = append(slices.DeleteFunc(changes, isOwn), own)
 	}
 	for _, c := range changes {
-		if err = s.changeMember(ctx, caller, folder, c); err != nil {
+		if err = s.changeMember(ctx, caller, folder, c, len(changes) == 1); err != nil {
 			break
 		}
 	}
@@ -163,12 +163,25 @@ func (s *Members) changeMembers(
 }
 
 // changeMember applies one change, and cancels the uploads that the member may no longer complete.
-func (s *Members) changeMember(ctx context.Context, caller authtypes.Caller, folder authz.AccountID, c memberChange) error {
+// The only change of a request is planned again in its transaction, so that two managers cannot both step down.
+func (s *Members) changeMember(
+	ctx context.Context, caller authtypes.Caller, folder authz.AccountID, c memberChange, isOnly bool,
+) error {
 	now, entryID := s.Cluster.Now(), filerecords.NewFileID()
 	event := operator.ForCaller(s.Cluster, caller).NewEvent(adminlog.FolderShared).Of(caller.Account)
 	err := drivetx.Update(ctx, s.Cluster, caller, func(tx *replication.Tx) error {
 		if err := c.authorize(tx, caller, folder); err != nil {
 			return err
+		}
+		if isOnly {
+			// Every change of the member list rewrites the folder's record, which authorize has read.
+			err := tx.WithoutConflictDetection(func() error {
+				_, err := planChanges(tx, caller, folder, []drivetree.Invitation{c.Invitation})
+				return err
+			})
+			if err != nil {
+				return err
+			}
 		}
 		return auditlog.RecordMembers(tx, event, func(tx authz.ReadWriter) error {
 			return c.apply(tx, folder, entryID, drivetx.ActorOf(tx, caller, now))
