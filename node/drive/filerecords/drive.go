@@ -164,6 +164,8 @@ type Version struct {
 	wrappedKey []byte
 	samples    []byte
 	mailed     uint32 // see oldlinks.go
+
+	placeholder bool // see MarkPlaceholder
 }
 
 // RootKey unwraps the key that opens the version's manifest.

@@ -191,6 +191,10 @@ func PinToNewest(tx authz.Reader, g *authz.Grant, granted *authz.GrantFile) erro
 	if err != nil {
 		return err
 	}
+	newest, err = LiveVersion(tx, *granted, newest)
+	if err != nil {
+		return err
+	}
 	granted.Mode = authz.Pinned
 	wasSavedAgain := timeline.Load(tx).IsAfter(newest.Created, g.Created) // so other content may have been served
 	if !bytes.Equal(newest.Root.Bytes(), granted.Root) || !granted.Withdrawn.IsZero() || wasSavedAgain {
@@ -256,7 +260,7 @@ func (l liveLink) objectionTo(tx authz.Reader, file File, s *saving) authz.PinCa
 	isWithdrawn := !l.Withdrawn.IsZero() && bytes.Equal(l.Root, s.Root.Bytes())
 	isOwner := drivetree.CurrentAccount(tx, s.by.Account) == drivetree.CurrentAccount(tx, l.grant.Account)
 	switch {
-	case number >= max(l.LiveSince, 1) && !isWithdrawn: // the link has served it before, so a restore reaches its recipients
+	case number >= max(l.LiveSince, 1) && !isWithdrawn && s.Size > 0: // it was served before, so a restore reaches the recipients
 		return ""
 	case number > 0 && number < l.LiveSince && s.Size > 0: // WebDAV clients empty a file before they write it
 		return authz.PinnedByOlder

@@ -86,6 +86,8 @@ type versionRecord struct {
 	OnlyFor   string    `cbor:"13,keyasint,omitempty"` // like PrivateTo, from release 0.5.0
 	PrivateTo string    `cbor:"14,keyasint,omitempty"` // see Version.PrivateTo
 	SharedIn  string    `cbor:"15,keyasint,omitempty"`
+
+	Placeholder bool `cbor:"16,keyasint,omitempty"` // see MarkPlaceholder
 	drivetree.Attributes
 	replication.Unknown
 }
@@ -255,5 +257,7 @@ func DecodeContent(data []byte) (Version, error) {
 		samples:    r.Samples,
 		mailed:     r.Mailed,
 		Attributes: r.Attributes,
+
+		placeholder: r.Placeholder,
 	}, nil
 }

@@ -32,12 +32,17 @@ func (tx *Tx) ExemptFromPruning(file Item) error {
 // CopyVersion stores the version as a new file, with a number after its name if that is taken. The source may be in the
 // trash. A transaction may call it once, in addition to a Step that creates something.
 func (tx *Tx) CopyVersion(file, folder Item, name string) error {
-	step := api.DriveStep{
-		Copy:    file.ID,
-		Version: file.Version,
-		In:      folder.ID,
-		Name:    drivetree.FreeName(tx, folder.Resource.Drive, folder.Resource.ID, name),
-	}
-	_, err := tx.step(step, []authz.FileID{tx.copyID})
+	name = drivetree.FreeName(tx, folder.Resource.Drive, folder.Resource.ID, name)
+	_, err := tx.copyVersion(file, authz.FileID(folder.ID), name, tx.copyID)
 	return err
+}
+
+// copyVersion makes a copy that the user has not asked for, so a file that a restore has closed gets a closed copy.
+func (tx *Tx) copyVersion(file Item, folder authz.FileID, name string, id authz.FileID) (drivetree.Entry, error) {
+	step := api.DriveStep{Copy: file.ID, Version: file.Version, In: string(folder), Name: name}
+	copied, err := tx.step(step, []authz.FileID{id})
+	if err != nil || !drivetree.IsClosedBelow(tx, file.Resource, folder) {
+		return copied, err
+	}
+	return copied, drivetree.CopyClosures(tx, file.Resource, copied.ID)
 }

@@ -171,6 +171,13 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 			return err
 		}
 	}
+	document, isResumed, err := nv.resumeSave(guarded)
+	if err != nil {
+		return err
+	}
+	if isResumed {
+		r.Executable = document.Executable
+	}
 	t, err := driveview.ResolveTarget(tx, nv.caller, r, nv.Now)
 	if err != nil {
 		return err
@@ -188,6 +195,11 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 	e, err := nv.addOrReplace(tx, t, actor)
 	if err != nil {
 		return err
+	}
+	if isResumed {
+		if err := guarded.NoteIfPlaceholder(document); err != nil {
+			return err
+		}
 	}
 	nv.entry, err = guarded.view.EntryWithPath(e)
 	if err != nil {

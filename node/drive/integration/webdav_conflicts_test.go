@@ -106,6 +106,11 @@ var davSaves = map[string]func(c nodetest.DAVClient, text string){
 		c.Do(201, "MOVE Team/new\nDestination: /dav/Team/plan")
 		c.Do(204, "DELETE Team/old")
 	},
+	"a backup's name": func(c nodetest.DAVClient, text string) {
+		c.Do(201, "MOVE Team/plan\nDestination: /dav/Team/plan~")
+		c.Do(201, "PUT Team/plan\n\n%s", text)
+		c.Do(204, "DELETE Team/plan~")
+	},
 	"chunks": func(c nodetest.DAVClient, text string) {
 		upload := "/remote.php/dav/uploads/anybody/" + text
 		c.Do(201, "MKCOL %s", upload)
@@ -155,9 +160,42 @@ func TestWebDAVKnowsWhichVersionADeviceHas(t *testing.T) {
 	t.Parallel()
 	n, teams := nodetest.New(t), 0
 	for name, test := range map[string]func(davTeam){
-		"an unknown version is not pruned": func(d davTeam) {
+		"a colleague's version that may be unknown": func(d davTeam) {
 			d.bob.Do(204, "PUT Team/plan\n\nmine")
 			d.bob.Do(204, "PUT Team/plan\n\nmine again")
+			d.wantFiles("mine again", "first")
+		},
+		"the same, in a save that deletes it": func(d davTeam) {
+			d.bob.Do(204, "DELETE Team/plan")
+			token := d.bob.Lock(201, "Team/plan", "exclusive")
+			d.bob.Do(204, "PUT Team/plan\nIf: (%s)\n\nmine", token)
+			d.wantFiles("mine", "first")
+		},
+		"the same, if the deletion names it": func(d davTeam) {
+			d.bob.Do(204, "DELETE Team/plan\nIf-Match: %s", d.bob.Do(200, "HEAD Team/plan").Get("ETag"))
+			d.bob.Do(201, "PUT Team/plan\n\nmine")
+			d.wantFiles("mine")
+		},
+		"the same, after a rename": func(d davTeam) {
+			d.bob.Do(201, "MOVE Team/plan\nDestination: /dav/Team/archived")
+			d.bob.Do(201, "PUT Team/plan\n\nmine")
+			d.wantFiles("mine")
+		},
+		"the same, under a lock": func(d davTeam) {
+			d.bob.Do(204, "PUT Team/plan\nIf: (%s)\n\nmine", d.bob.Lock(200, "Team/plan", "exclusive"))
+			d.wantFiles("mine")
+			d.wantUnpruned(1, 2, 3)
+		},
+		"the same, from a desktop app that has just listed it": func(d davTeam) {
+			const app = "User-Agent: Mozilla/5.0 (Linux) mirall/3.16\nX-Request-ID: 1"
+			d.bob.Do(207, "PROPFIND \nDepth: 1\n%s\n\n<propfind xmlns='DAV:' xmlns:o='http://owncloud.org/ns'>"+
+				"<prop><o:data-fingerprint/></prop></propfind>", app)
+			d.bob.Do(204, "PUT Team/plan\n%s\n\nmine", app)
+			d.wantFiles("mine")
+		},
+		"the user's own unknown version is not pruned": func(d davTeam) {
+			d.ann.Do(204, "PUT Team/plan\n\nmine")
+			d.ann.Do(204, "PUT Team/plan\n\nmine again")
 			d.wantFiles("mine again")
 			d.wantUnpruned(1, 2, 4)
 		},

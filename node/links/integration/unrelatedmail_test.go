@@ -91,6 +91,7 @@ func TestNoWriteReachesUnrelatedMessages(t *testing.T) {
 		},
 		"colleague": func(ann nodetest.Employee, file string) {
 			ann.ShareFile(file, bob, "write")
+			dav(bob).Do(200, "GET %s/offer.txt", url.PathEscape("Shared with me"))
 			dav(bob).Do(204, "PUT %s/offer.txt\n\nprices", url.PathEscape("Shared with me"))
 		},
 	} {

@@ -67,6 +67,9 @@ func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 	if own, err := a.ownUpload(tx, e); !errors.Is(err, drivetree.ErrNotFound) {
 		return own, err
 	}
+	if isConflictCopy(e) {
+		return e, drivetree.ErrNotFound
+	}
 	if receiver, err := a.OmitsReceived(tx, e); err != nil || receiver != "" {
 		return e, cmp.Or(err, drivetree.ErrNotFound)
 	}

@@ -213,6 +213,12 @@ func (f *File) loadVersions(tx authz.Reader, g *authz.Grant, granted authz.Grant
 	f.drive = file.Account
 	f.Newest = newest
 	f.Follows = granted.Mode == authz.Following
+	if f.Follows {
+		f.Newest, err = filerecords.LiveVersion(tx, granted, newest)
+		if err != nil {
+			return err
+		}
+	}
 	f.Live = f.Follows && drivetree.StillHasAccess(tx, g.Account, file.Account) // otherwise the next save pins it
 	if !f.Follows {
 		f.Cause = granted.Cause

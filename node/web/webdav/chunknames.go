@@ -28,14 +28,16 @@ type chunkProgress struct {
 	numbered    bool
 	lastOffset  int64 // where the last chunk began
 	firstNumber int64 // of numbered chunks: 0 or 1
+	began       int64 // when the first chunk started to arrive, in Unix seconds; 0 if unknown
 }
 
 func (p chunkProgress) String() string {
-	return fmt.Sprintf("%q %t %d %d", p.listedName, p.numbered, p.lastOffset, p.firstNumber)
+	return fmt.Sprintf("%q %t %d %d %d", p.listedName, p.numbered, p.lastOffset, p.firstNumber, p.began)
 }
 
 func progressOf(state api.UploadState) (p chunkProgress) {
-	if n, _ := fmt.Sscanf(state.Note, "%q %t %d %d", &p.listedName, &p.numbered, &p.lastOffset, &p.firstNumber); n == 0 {
+	n, _ := fmt.Sscanf(state.Note, "%q %t %d %d %d", &p.listedName, &p.numbered, &p.lastOffset, &p.firstNumber, &p.began)
+	if n == 0 {
 		return chunkProgress{listedName: "0"}
 	}
 	return p

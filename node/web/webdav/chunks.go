@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/folders"
@@ -144,6 +145,10 @@ func (r *request) putChunk() error {
 		return err
 	}
 	offset := progress.lastOffset
+	progress.began = progressOf(state).began
+	if offset == 0 {
+		progress.began = r.Folders.Cluster.Now().Unix()
+	}
 	if offset == 0 && state.Offset > 0 && state.Entry == nil { // the client is starting again, and the file may have changed
 		if err := r.Folders.Uploads.BeginUnplaced(r.ctx, r.caller, id); err != nil {
 			return err
@@ -192,6 +197,10 @@ func (r *request) joinChunks() error {
 	if err != nil {
 		return err
 	}
+	r.began, err = r.startOfUpload(id)
+	if err != nil {
+		return err
+	}
 	header := r.Header.Get("OC-Checksum")
 	sum, err := ownCloudSum(header)
 	if err != nil {
@@ -210,6 +219,15 @@ func (r *request) joinChunks() error {
 		err = r.checkStoredAt(to, file)
 	}
 	return guard.respond(file, err)
+}
+
+// startOfUpload returns when the first chunk started to arrive, or the present time if that is unknown.
+func (r *request) startOfUpload(id string) (time.Time, error) {
+	state, err := r.Folders.Uploads.UploadState(r.ctx, r.caller, id)
+	if began := progressOf(state).began; began != 0 {
+		return time.Unix(began, 0), err
+	}
+	return r.Folders.Cluster.Now(), err
 }
 
 // checkStoredAt fails if a repeated MOVE names another destination than the one that finished the upload.

@@ -147,7 +147,11 @@ func (r *request) listHolds(tx *folders.Tx, list conditionList, res resource) (b
 		}
 	}
 
-	locks := locksFor(tx, res)
+	locks, err := departedLocks(tx, res, r.began)
+	if err != nil {
+		return false, err
+	}
+	locks = append(locks, locksFor(tx, res)...)
 	for _, c := range list.conditions {
 		var holds bool
 		if c.etag != "" {

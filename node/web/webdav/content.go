@@ -114,7 +114,8 @@ type putGuard struct {
 
 	// previous is what Before found at the destination.
 	previous     resource
-	quotaChecked bool // checked only once, because uploaded bytes then count as used
+	resumed      resource // the document that ResumeSave has brought back there, if any
+	quotaChecked bool     // checked only once, because uploaded bytes then count as used
 }
 
 func (r *request) newPutGuard(to location, size int64) (*putGuard, error) {
@@ -208,9 +209,12 @@ func (r *request) checkFileSize() error {
 	return nil
 }
 
+// isAddOnly reports whether the token can neither detect nor replace existing files.
+func (p *putGuard) isAddOnly() bool { return p.caller.Scope == authz.Adding }
+
 // Before checks the preconditions, the locks and the quota, and returns the file's destination.
 func (p *putGuard) Before(tx *folders.Tx) (storeReq api.StoreRequest, err error) {
-	if p.caller.Scope == authz.Adding { // an add-only token can neither detect nor replace existing files
+	if p.isAddOnly() {
 		return api.StoreRequest{
 			Path:       path.Join(p.destLocation.names...),
 			Attributes: api.Attributes{Modified: p.modified},
@@ -256,7 +260,8 @@ func checkFreeSpace(tx *folders.Tx, drive authz.AccountID, size int64) error {
 
 // After stores the file's modification time and checksums, and preserves the replaced version if necessary.
 func (p *putGuard) After(tx *folders.Tx, file folders.Item) error {
-	if !p.modified.IsZero() || p.previous.CID == file.CID { // identical content adds no version, so set the time explicitly
+	isUnchanged := p.previous.CID == file.CID || p.resumed.CID == file.CID
+	if !p.modified.IsZero() || isUnchanged { // identical content adds no version, so set the time explicitly
 		err := tx.SetAttributes(file, api.Attributes{Modified: cmp.Or(p.modified, tx.Now), Executable: file.Executable})
 		if err != nil {
 			return err
@@ -269,7 +274,7 @@ func (p *putGuard) After(tx *folders.Tx, file folders.Item) error {
 		}
 	}
 
-	if p.caller.Scope == authz.Adding {
+	if p.isAddOnly() || p.resumed.exists {
 		return nil
 	}
 	return p.keepReplaced(tx, p.previous, file)

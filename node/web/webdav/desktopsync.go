@@ -43,3 +43,12 @@ func (r *request) checkSeenBySync(tx *folders.Tx, res resource) error {
 	}
 	return nil
 }
+
+// wasListedBySync reports whether a desktop app has compared a file's newest version with its own, during the running sync.
+func (r *request) wasListedBySync(tx *folders.Tx, file resource) bool {
+	if !r.isDesktopSync() {
+		return false
+	}
+	start, known := r.syncStarts.Get(r.caller.LogIn)
+	return known && tx.LastChange(file.Item) <= start
+}

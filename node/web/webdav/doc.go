@@ -19,7 +19,7 @@
 // # Drive semantics
 //
 //   - A file that is moved or copied over another becomes its newest version, so saving by renaming preserves history
-//     and links.
+//     and links. So does a new file that takes the name of one that was just deleted or set aside (saves.go).
 //   - "Plan" and "plan" are the same name. A write with the other spelling gets status 409, unless it comes from
 //     Windows or Finder.
 //   - Copying a folder, or moving it into or out of a shared folder, takes several transactions. Rights, quota and
@@ -39,14 +39,16 @@
 //
 // # Conflicts
 //
-// Each node remembers which version of a file a device last read in full or saved (given.go). A save always succeeds and
+// Each node remembers which version of a file a device last read in full or saved (given.go). A save succeeds and
 // keeps the file's name. The version that it replaces is treated as follows (conflicts.go):
 //
 //   - If the device has it, or the request names it in a precondition, it is an ordinary older version.
 //   - If the device has an earlier one, it becomes a conflict copy. That includes a save that first deletes or renames
 //     the file, and then uses its name again within an hour. File managers' and editors' own files get no copy.
-//   - If the node does not know, as after a restart, it is exempt from pruning. So is a version that the same user saved
-//     elsewhere, if the device has only ever written the file.
+//   - If the node does not know, as after a restart, another user's version also becomes a conflict copy, unless the
+//     request holds the file's lock. In "Shared with me", the save is refused instead.
+//   - Otherwise it is exempt from pruning. So is a version that the same user saved elsewhere, if the device has only ever
+//     written the file.
 //
 // # Locks
 //
@@ -70,6 +72,7 @@
 // # Tests
 //
 // "make test-login" runs litmus from Debian 12 and Debian unstable, rclone, davfs2, cadaver, gvfs, LibreOffice,
-// nextcloudcmd and owncloudcmd. The cluster tests cover the cases that litmus omits, and the requests that Windows,
+// nextcloudcmd and owncloudcmd, and saves with Vim and LibreOffice on two mounts.
+// The cluster tests cover the cases that litmus omits, and the requests that Windows,
 // Office and Finder are reported to send.
 package webdav

@@ -131,7 +131,7 @@ func (s *Server) PreparePut(
 	ctx context.Context, caller authtypes.Caller, path string, header http.Header, body io.Reader, size int64,
 ) (guard PutGuard, content io.Reader, err error) {
 	in := &http.Request{Method: http.MethodPut, Header: header, Body: io.NopCloser(body), ContentLength: size}
-	r := &request{Server: s, Request: in, ctx: ctx, caller: caller}
+	r := &request{Server: s, Request: in, ctx: ctx, caller: caller, began: s.Folders.Cluster.Now()}
 	r.loc, err = locate(&url.URL{Path: legacyPrefix + "/" + path})
 	if err != nil {
 		return nil, nil, err

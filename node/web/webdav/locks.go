@@ -55,7 +55,7 @@ func parentLocks(tx *folders.Tx, res resource) []drivetree.Lock {
 // holdsLock reports whether the caller holds a lock. The token alone is not enough, because every member can read it (RFC
 // 4918, section 6.4).
 func (r *request) holdsLock(l drivetree.Lock) bool {
-	return l.Account == r.caller.Account && l.Holder == "" && r.hasLockToken(l.Token)
+	return l.Account == r.caller.Account && l.Holder == "" && (r.hasLockToken(l.Token) || r.hasCarried(l))
 }
 
 // binding omits the locks that the caller has taken in another interface, because those bind only other people.
@@ -118,19 +118,14 @@ func (r *request) releaseLocks(tx *folders.Tx, res resource, below []drivetree.L
 	return nil
 }
 
-// advanceLock is called after a request has replaced a file, and records the new version in the caller's lock, if any. It
-// reports whether the file had changed under that lock, by a rewind or by the same user in another interface.
-func (r *request) advanceLock(tx *folders.Tx, previous resource, newCID string) (hadChanged bool, err error) {
-	locks := drivetree.LocksOn(tx, previous.Resource, tx.Now)
-	i := slices.IndexFunc(locks, r.holdsLock)
-	if i < 0 {
-		return false, nil
+// advanceLock is called after a request has replaced a file, and records the new version in the caller's lock, if any.
+func (r *request) advanceLock(tx *folders.Tx, previous resource, newCID string) error {
+	l, isHolder := r.heldLock(tx, previous)
+	if !isHolder {
+		return nil
 	}
-
-	l := locks[i]
-	hadChanged = l.CID != previous.CID
 	l.CID = newCID
-	return hadChanged, drivetree.PutLock(tx, l, tx.Now)
+	return drivetree.PutLock(tx, l, tx.Now)
 }
 
 func (r *request) lockTimeout() time.Duration {
@@ -233,6 +228,7 @@ func (g *lockGuard) acquire(tx *folders.Tx, res resource) error {
 		return errReadOnly
 	}
 
+	g.endCarriedLocks(tx, res)
 	g.res = res
 	g.lock.On = res.Resource
 	g.lock.CID = res.CID

@@ -68,6 +68,9 @@ func (r *request) delete() error {
 		if err != nil {
 			return err
 		}
+		if err := r.noteDeparture(tx, res, true /* isDeleted */); err != nil {
+			return err
+		}
 		return r.trash(tx, res, locksInside)
 	})
 	if err == nil {
@@ -218,22 +221,25 @@ func (t *transfer) runFirstTransaction(tx *folders.Tx, source resource) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(t.check(source, dest), t.checkSeenBySync(tx, dest)); err != nil {
+	if err := t.check(source, dest); err != nil {
+		return err
+	}
+	if err := t.checkSeenBySync(tx, dest); err != nil {
 		return err
 	}
 	if t.move {
-		if err := t.releaseLocks(tx, source, t.locksInSource); err != nil {
+		if err := t.leaveSource(tx, source); err != nil {
 			return err
 		}
-		t.movedOff, err = t.removalOf(tx, source)
-		if err != nil {
-			return err
-		}
+	}
+	keepsIdentity, err := t.keepsIdentity(tx, source)
+	if err != nil {
+		return err
 	}
 
 	// Make way at the destination.
 	switch {
-	case dest.exists && !dest.Folder && !source.Folder:
+	case dest.exists && !dest.Folder && !source.Folder && !keepsIdentity:
 		return t.replaceFile(tx, source, dest)
 	case dest.exists:
 		err = t.trash(tx, dest, t.locksInDest)
@@ -243,7 +249,26 @@ func (t *transfer) runFirstTransaction(tx *folders.Tx, source resource) error {
 	if err != nil {
 		return err
 	}
+	if !keepsIdentity {
+		if isResumed, err := t.resumeSave(tx, source, dest); err != nil || isResumed {
+			return err
+		}
+	}
 	return t.place(tx, source, folder)
+}
+
+// leaveSource prepares the source of a move.
+func (t *transfer) leaveSource(tx *folders.Tx, source resource) (err error) {
+	t.movedOff, err = t.removalOf(tx, source)
+	if err != nil {
+		return err
+	}
+	if t.setsAside(source) {
+		if err := t.noteDeparture(tx, source, false /* isDeleted */); err != nil {
+			return err
+		}
+	}
+	return t.releaseLocks(tx, source, t.locksInSource)
 }
 
 // check rejects a transfer that is not allowed. A user may move a shared folder even without write access, because that
@@ -271,15 +296,23 @@ func (t *transfer) replaceFile(tx *folders.Tx, source, dest resource) error {
 	if err := t.checkLocks(tx, dest, locksFor(tx, dest)); err != nil {
 		return err
 	}
+	if err := t.addVersion(tx, source, dest); err != nil {
+		return err
+	}
+	return t.keepReplaced(tx, dest, source.Item)
+}
+
+// addVersion makes the source's content the destination's newest version, and removes a source that is moved.
+func (t *transfer) addVersion(tx *folders.Tx, source, dest resource) error {
 	if err := tx.CopyOver(source.Item, dest.Item); err != nil {
 		return err
 	}
 	t.resultID = dest.ID
-	if err := t.keepReplaced(tx, dest, source.Item); err != nil {
-		return err
-	}
 	if !t.move {
 		return nil
+	}
+	if err := tx.NoteIfPlaceholder(dest.Item); err != nil {
+		return err
 	}
 	return tx.MoveOver(source.Item, dest.Item)
 }
@@ -310,5 +343,8 @@ func (t *transfer) place(tx *folders.Tx, source resource, folder folders.Item) (
 		return nil
 	}
 	t.resultID = created.ID
+	if t.previousDest.exists { // it is in the trash
+		return nil
+	}
 	return t.keepReplaced(tx, t.previousDest, created)
 }

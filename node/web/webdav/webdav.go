@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
@@ -40,6 +41,7 @@ type request struct {
 	ctx    context.Context
 	w      http.ResponseWriter
 	caller authtypes.Caller
+	began  time.Time // when the request, or the chunked upload that it completes, started to arrive
 
 	loc     location
 	ifLists []conditionList // the parsed If header
@@ -123,7 +125,7 @@ func (s *Server) handler(handlers methods) http.HandlerFunc {
 		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 
-		r := &request{Server: s, Request: in, ctx: in.Context(), w: w}
+		r := &request{Server: s, Request: in, ctx: in.Context(), w: w, began: s.Folders.Cluster.Now()}
 		if err := r.serve(handlers[in.Method]); err != nil {
 			r.writeError(err)
 		}

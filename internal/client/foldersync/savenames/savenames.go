@@ -28,6 +28,15 @@ var (
 // IsTemporary reports whether name is one of the usual temporary files that sync does not ignore.
 func IsTemporary(name string) bool { return temporaryName.MatchString(name) }
 
+// IsTemporaryFor reports whether a program may write a document's new content under this name.
+func IsTemporaryFor(document, name string) bool {
+	if IsTemporary(name) || ignore.IsTemporary(name) {
+		return true
+	}
+	hasPrefix := strings.HasPrefix(strings.TrimPrefix(name, "."), strings.TrimPrefix(document, "."))
+	return hasPrefix && path.Ext(name) != path.Ext(document) // a user keeps the extension
+}
+
 // IsBackup reports whether a program may give a document this name while it saves a new version. Any other name
 // is the user's choice. In doubt it returns false, because the document's links then keep their content.
 func IsBackup(document, name string) bool {

@@ -39,3 +39,16 @@ func TestBackupNamesAreToldFromRenames(t *testing.T) {
 		}
 	}
 }
+
+func TestTemporaryFilesAreToldFromDocuments(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]bool{
+		"~WRD0001.tmp": true, "lu4711abc.tmp": true, "A1B2C100": true, ".goutputstream-XY12": true,
+		"Offer.pdf.new": true, "Offer.pdf.1a2b3c4d.partial": true, ".Offer.pdf.Xy12Ab": true,
+		"Offer.pdf": false, "Offer 2.pdf": false, "Offer.pdf Miller.pdf": false, "Miller.pdf": false, ".profile": false,
+	} {
+		if got := IsTemporaryFor("Offer.pdf", name); got != want {
+			t.Errorf("%q counts as temporary: %t, want %t", name, got, want)
+		}
+	}
+}
