@@ -10,6 +10,9 @@ type MyShared struct {
 	Folders []MySharedFolder `json:"folders"`
 	Stored  int64            `json:"stored"`          // bytes in the account's own drive; 0 for a folder-scoped token
 	Quota   int64            `json:"quota,omitempty"` // the account's quota in bytes; absent: unlimited
+
+	// EditableFiles has the IDs of the files that the account may edit although it may only view their folder.
+	EditableFiles []string `json:"editable_files,omitempty"`
 }
 
 // MySharedFolder is a shared folder as one member sees it.

@@ -10,7 +10,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/node/api"
-	"github.com/valise-mail/valise/node/cluster/closure"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/replication"
@@ -278,142 +277,6 @@ func later(a, b drivetree.Position) drivetree.Position {
 	return b
 }
 
-func apiChange(c drivetree.Change) api.DriveChange {
-	return api.DriveChange{DriveEntry: driveview.APIEntry(c.Entry), What: c.Kind.String(), By: string(c.By.Account), At: c.By.At}
-}
-
-// feedChange converts a change for a client that follows the feed.
-func feedChange(v driveview.View, c drivetree.Change) (result api.DriveChange, visible bool, err error) {
-	useParentDrive(v, &c)
-	visible, err = applyScope(v, &c)
-	if err != nil || !visible {
-		return result, false, err
-	}
-	result = apiChange(c)
-	if isClosedFor(v, c.Entry) {
-		return closedChange(v, c)
-	}
-	if hasLeftReach(v, c.Entry) {
-		return departure(v, c)
-	}
-	if !drivetree.IsMountedFor(v.Tx, c.Entry, v.Account) {
-		return hiddenChange(v, c)
-	}
-	if e, err := v.EntryWithPath(c.Entry); err == nil { // otherwise its folder is gone by now
-		result.DriveEntry = e
-	}
-	return result, true, nil
-}
-
-// hasLeftReach reports whether a file or a plain folder is now in a place that the account cannot open. One that has been
-// permanently deleted is judged by the folder that it was in at the time of a change.
-func hasLeftReach(v driveview.View, e drivetree.Entry) bool {
-	if e.Shared != "" {
-		return false
-	}
-	current, err := drivetree.FindAny(v.Tx, e.ID)
-	if err == nil {
-		return v.WithRight(current).Right == driveview.NoRight
-	}
-	_, err = drivetree.LoadShared(v.Tx, authz.AccountID(e.ID)) // hiddenChange handles a folder that has since been shared
-	return err != nil && v.IsOutOfReach(e.Parent)
-}
-
-// departure converts the change of an entry that has left the account's reach. If it took the entry out of a folder that the
-// account can open, the result is a deletion without a name. Any other change is omitted.
-func departure(v driveview.View, c drivetree.Change) (result api.DriveChange, visible bool, err error) {
-	from := c.MovedFrom
-	if c.Kind == drivetree.Gone {
-		from = c.Parent
-	}
-	result.DriveEntry = api.DriveEntry{ID: string(c.ID), Parent: string(from), Folder: c.Folder}
-	result.What = drivetree.Gone.String()
-	result.At = c.By.At
-	return result, from != "" && !v.IsOutOfReach(from), nil
-}
-
-// isClosedFor reports whether a closure hides an entry, or the folder that it was in at the time of a change.
-func isClosedFor(v driveview.View, e drivetree.Entry) bool {
-	hides := func(r drivetree.Resource) bool { return drivetree.LimitOf(v.Tx, v.Account, r).Right == 0 }
-	return closure.MayExist(v.Tx, closure.Entry) && (hides(e.Resource()) || hides(drivetree.Resource{Drive: e.Drive, ID: e.Parent}))
-}
-
-// closedChange converts the change of an entry that a closure hides. A move into a closed folder looks like a deletion.
-func closedChange(v driveview.View, c drivetree.Change) (result api.DriveChange, visible bool, err error) {
-	_, hasOwnClosure := closure.Load(v.Tx, closure.Entry, string(c.Resource().ID))
-	from := drivetree.Resource{Drive: c.Drive, ID: c.MovedFrom}
-	if hasOwnClosure || from.ID == "" || drivetree.LimitOf(v.Tx, v.Account, from).Right == 0 {
-		return result, false, nil
-	}
-	c.Parent, c.Name, c.Kind = c.MovedFrom, c.MovedFromName, drivetree.Gone
-	return apiChange(c), true, nil
-}
-
-// useParentDrive corrects the drive of a nested folder's entry that was announced in the account's own feed.
-func useParentDrive(v driveview.View, c *drivetree.Change) {
-	if c.Shared == "" {
-		return
-	}
-	if folder, isNested := drivetree.Nested(v.Tx, c.Shared); isNested && folder.Entry == c.ID {
-		c.Drive = folder.Parent
-	}
-}
-
-// hiddenChange converts the change of a nested folder that the account does not see now. A client must still learn that the
-// folder was shared, and that it is gone. It would otherwise try to upload its unsent files into a new one.
-func hiddenChange(v driveview.View, c drivetree.Change) (result api.DriveChange, visible bool, err error) {
-	if _, err := v.MountPoint(c.Shared); err == nil { // the account has an entry of its own
-		return result, false, nil
-	}
-	if !c.Restricted {
-		return apiChange(c), true, nil
-	}
-	result.DriveEntry = api.DriveEntry{ID: string(c.Shared), Folder: true, Shared: true}
-	result.What = drivetree.Gone.String()
-	result.At = c.By.At
-	return result, c.OnlyAccess, nil
-}
-
-// historyChange converts a change for the history. The history may predate the caller's access token, so it shows only
-// entries that the caller can still find.
-//
-// Folders are shown even after their permanent deletion, because other entries may have been moved out of them. A view
-// with a scope gets neither such folders nor any location outside the scope.
-func historyChange(v driveview.View, c drivetree.Change) (result api.DriveChange, visible bool, err error) {
-	if c.OnlyAccess && c.Drive == v.Account || c.Folder && c.Drive != v.Account && v.IsOutOfReach(c.Resource().ID) {
-		return result, false, nil
-	}
-	if isClosedFor(v, c.Entry) {
-		return result, false, nil
-	}
-	if !c.Folder || v.Scope != "" {
-		_, err = v.Find(c.ID)
-	}
-	if errors.Is(err, drivetree.ErrNotFound) {
-		return result, false, nil
-	}
-	if err != nil {
-		return result, false, err
-	}
-
-	visible, err = applyScope(v, &c)
-	if err != nil || !visible {
-		return result, false, err
-	}
-	result = apiChange(c)
-	if c.PreviousParent == "" || c.Kind == drivetree.Gone || c.OtherDrive != "" && drivetree.RightOf(v.Tx, v.Account, c.OtherDrive) == 0 {
-		return result, true, nil
-	}
-
-	before := c.Entry
-	before.Parent = c.PreviousParent
-	inside, err := v.InScope(before)
-	if inside {
-		result.Was = api.DriveLocation{Parent: string(c.PreviousParent), Name: c.PreviousName}
-	}
-	return result, true, err
-}
-
 // firstPage cuts changes, which must be longer than limit, to at most limit, and returns the position after the cut.
 // One log entry can hold several changes. If possible, the cut falls between two log entries, because every release
 // accepts a cursor for such a position.
@@ -424,26 +287,4 @@ func firstPage(changes []drivetree.Change, limit int) ([]drivetree.Change, drive
 		return changes[:limit], changes[limit-1].Position
 	}
 	return changes[:firstOfSplitIndex], drivetree.PositionAfter(changes[firstOfSplitIndex-1].Position.Index())
-}
-
-// applyScope reports whether a change is visible to a token that is restricted to a folder. It rewrites a move out of
-// that folder as a deletion.
-func applyScope(v driveview.View, c *drivetree.Change) (visible bool, err error) {
-	if v.Scope == "" {
-		return true, nil
-	}
-	visible, err = v.InScope(c.Entry)
-	if visible || err != nil || c.MovedFrom == "" {
-		// Changes to the scope folder itself are hidden.
-		return visible && c.ID != v.Scope, err
-	}
-
-	before := c.Entry
-	before.Parent = c.MovedFrom
-	before.Name = c.MovedFromName
-	visible, err = v.InScope(before)
-	if visible {
-		c.Entry, c.Kind = before, drivetree.Gone // do not reveal the new location
-	}
-	return visible, err
 }

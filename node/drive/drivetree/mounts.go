@@ -134,6 +134,20 @@ func mount(tx authz.ReadWriter, folder SharedFolder, member *Member, actor Actor
 	return err
 }
 
+// announceRight reports a shared folder in the feed of a member who becomes a viewer, or no longer is one. Their clients then
+// change the permissions of its files.
+func announceRight(tx authz.ReadWriter, folder SharedFolder, member Member, actor Actor) {
+	e, err := Find(tx, member.Account, member.Entry)
+	if member.Entry == "" {
+		e, err = Find(tx, folder.Parent, folder.Entry)
+	}
+	if live, _ := IsLive(tx, e.ID); err == nil && live {
+		e.Drive = member.Account
+		actor.changesAccess = true
+		appendChange(tx, e, Changed, actor, &prevState{Parent: string(e.Parent), Name: e.Name})
+	}
+}
+
 // announce reports a nested folder's entry in the feed of one account, for whom it has appeared or disappeared.
 func announce(tx authz.ReadWriter, folder SharedFolder, account authz.AccountID, kind Kind, actor Actor) {
 	e, err := Find(tx, folder.Parent, folder.Entry)

@@ -314,6 +314,9 @@ func addOrUpdateMember(tx authz.ReadWriter, drive authz.AccountID, member Member
 		member.Entry = existing.Entry
 		member.Since = existing.Since
 		member.Seen = existing.Seen
+		if (existing.Permission == Read) != (member.Permission == Read) {
+			announceRight(tx, folder, member, actor)
+		}
 	case errors.Is(err, ErrNotFound):
 		if err := mount(tx, folder, &member, actor); err != nil {
 			return err
@@ -392,6 +395,8 @@ func RemoveMember(tx authz.ReadWriter, drive, account authz.AccountID, actor Act
 	if folder, isNested := Nested(tx, drive); isNested {
 		if member.Entry == "" && InheritedRight(tx, account, drive) == 0 {
 			announce(tx, folder, account, Gone, actor)
+		} else if member.Entry == "" && member.Permission > Read && InheritedRight(tx, account, drive) == Read {
+			announceRight(tx, folder, member, actor)
 		}
 		if needsManager && folder.Restricted {
 			return promoteManager(tx, drive)

@@ -82,8 +82,7 @@ func (s subtree) addEvents(ctx context.Context, tx *replication.Tx, events []fee
 		if !ok || c.OnlyAccess {
 			continue
 		}
-		isClosed := drivetree.LimitOf(s.Tx, s.Account, c.Resource()).Right == driveview.NoRight
-		if !isClosed && !s.IsOutOfReach(c.Resource().ID) {
+		if s.MayName(c.Entry) {
 			events = append(events, feedEvent{event, c.Position})
 			added++
 		}

@@ -349,6 +349,8 @@ func (s *Members) MyShared(ctx context.Context, caller authtypes.Caller) (result
 			result.Folders = append(result.Folders, status)
 		}
 
+		result.EditableFiles = editableFiles(v)
+
 		if caller.Folder != "" {
 			return nil // a token that is restricted to a folder does not see the account's usage
 		}
@@ -359,6 +361,19 @@ func (s *Members) MyShared(ctx context.Context, caller authtypes.Caller) (result
 
 	slices.SortFunc(result.Folders, func(a, b api.MySharedFolder) int { return strings.Compare(a.Path, b.Path) })
 	return result, err
+}
+
+// editableFiles returns the sorted IDs of the files in read-only shared folders that are shared with an account for writing.
+func editableFiles(v driveview.View) (ids []string) {
+	for id := range drivetree.FilesSharedWith(v.Tx, v.Account, "") {
+		file, err := v.Find(id)
+		isInFolder := err == nil && file.Parent != driveview.SharedWithMeID
+		if isInFolder && file.Right == drivetree.Read && v.RequireEditor(file) == nil {
+			ids = append(ids, string(id))
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // MarkSeen records that the caller has seen a shared folder, so that it is no longer listed as new.
