@@ -288,6 +288,7 @@ func (e *engine) installOverConflict(t *transfer) error {
 	}
 
 	t.inheritMetadata(dir, localItem)
+	t.item.Disk.ViewOnly = localItem.Disk.ViewOnly
 	// The item is passed without its stamp, so the retired file counts as modified. If the process crashes now, the
 	// file is therefore recovered as a conflict copy instead of being deleted.
 	retiredName, err := e.replace(dir, syncItem{On: localItem.On}, t)
@@ -332,7 +333,7 @@ func (e *engine) recordInstalled(dir *localfs.Dir, target place, t *transfer) {
 	e.feed.unconfirmed.forget(item) // the download must not pass for the user's undo of an earlier request
 	item.On[remote].Hash = t.hash
 	item.SentHash = reconcile.Hash{}
-	item.Disk = reconcile.Disk{Stamp: t.stamp}
+	item.Disk = reconcile.Disk{Stamp: t.stamp, ViewOnly: item.Disk.ViewOnly} // it has the mode of the replaced file
 	item.On[local] = reconcile.State{Place: target, Content: item.On[remote].Content}
 	item.Synced = reconcile.State{Place: cmp.Or(t.step.To, item.Synced.Place), Content: item.On[remote].Content}
 

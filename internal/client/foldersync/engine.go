@@ -53,6 +53,7 @@ type engine struct {
 	unfinishedUploads      map[itemID]time.Time
 	documents              openDocuments
 	locks                  fileLocks
+	viewOnly               viewOnlyMarks
 	done                   chan *transfer // finished transfers whose results are not recorded yet
 	workers                sync.WaitGroup
 	batching               batching
@@ -63,6 +64,7 @@ type engine struct {
 	deletions       deletions
 	delays          map[itemID]delay                  // backoff of failed items
 	blockers        map[localfs.Event]map[itemID]bool // the delayed items that wait for each open file or lock file
+	failedMatches   failures                          // see unmatched.go
 	recentlyChanged map[itemID]bool
 	reported        map[itemID]string // the last notification about each item
 	reportedCauses  map[string][]itemID
@@ -105,6 +107,8 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 			aheadOfCursor:    true,
 			goneAt:           map[string]time.Time{},
 			unconfirmed:      loadUnconfirmed(f.metaDir),
+			failedLists:      failures{},
+			maxListingDelay:  f.scaled(maxListingDelay),
 		},
 		inFlight:       map[itemID]*transfer{},
 		pendingCreates: map[place]int{},
@@ -125,6 +129,7 @@ func newEngine(f *folder, s *state, client *driveapi.Client) *engine {
 		prefetching:     prefetching{active: map[string]*prefetch{}},
 		delays:          map[itemID]delay{},
 		blockers:        map[localfs.Event]map[itemID]bool{},
+		failedMatches:   failures{},
 		recentlyChanged: map[itemID]bool{},
 		reported:        map[itemID]string{},
 		toSweep:         map[string]time.Time{},
@@ -310,10 +315,12 @@ func (e *engine) round(ctx context.Context) error {
 	}
 
 	e.reviewDelays()
+	e.reportFailures()
 	e.reviewDeletions()
 	e.sweepRetired()
-	e.reviewLocks()
 	e.publishAccess()
+	e.reviewViewOnly()
+	e.reviewLocks()
 	e.serveRequests()
 
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
@@ -468,6 +475,8 @@ func (e *engine) observeDisk(ctx context.Context, force bool) error {
 // catchUp brings the remote tree up to date. The first time, it also matches that tree with the local one, which means
 // linking local files with their counterparts in the drive.
 func (e *engine) catchUp(ctx context.Context) error {
+	e.feed.failedLists.releaseDue()
+	e.failedMatches.releaseDue()
 	if e.onDemand.partial {
 		if err := e.listIncrementally(ctx); err != nil || e.onDemand.partial {
 			return err
@@ -476,13 +485,25 @@ func (e *engine) catchUp(ctx context.Context) error {
 	if err := e.feed.catchUp(ctx); err != nil {
 		return err
 	}
-	if e.feed.localCopies == nil { // the trees have been matched already
+	if e.feed.localCopies == nil && len(e.Postponed) == 0 { // the trees have been matched already
 		return nil
 	}
 	if err := e.observeDisk(ctx, false /* force */); err != nil {
 		return err
 	}
+	if err := e.matchAtStart(ctx); err != nil {
+		return err
+	}
+	if err := e.matchPostponed(ctx); err != nil {
+		return err
+	}
+	return e.feed.catchUp(ctx) // the history may be ahead of the remote tree
+}
 
+func (e *engine) matchAtStart(ctx context.Context) error {
+	if e.feed.localCopies == nil {
+		return nil
+	}
 	// A new state (Unmatched) needs a full match. A saved one can only lack the most recent steps.
 	match := e.matchOutdated
 	if e.Unmatched {
@@ -495,7 +516,7 @@ func (e *engine) catchUp(ctx context.Context) error {
 		return err
 	}
 	e.feed.localCopies = nil
-	return e.feed.catchUp(ctx) // the history may be ahead of the remote tree
+	return nil
 }
 
 // updateOffline records the result of catchUp. It returns only errors that a retry does not fix.
@@ -513,9 +534,7 @@ func (e *engine) updateOffline(ctx context.Context, err error) error {
 		return nil
 	}
 
-	needsRestart := errors.Is(err, errRolledBack) || errors.Is(err, errRulesChanged) ||
-		errors.Is(err, driveapi.ErrLoggedOut)
-	if needsRestart || ctx.Err() != nil {
+	if stopsEngine(ctx, err) {
 		return err
 	}
 

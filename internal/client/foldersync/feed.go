@@ -41,20 +41,24 @@ type feed struct {
 	goneAt           map[string]time.Time // when each ID was reported gone, for upload responses that arrive later
 	unconfirmed      *unconfirmedRequests
 
+	failedLists     failures // see failedfolders.go
+	maxListingDelay time.Duration
+	movedAway       []itemID // the items that have left the tree during this catch-up; see doubtMoves
+
 	// localCopies holds, by path, the drive versions of which local files seem to be copies. It is used to repair an
 	// outdated state after a start, and is nil after the first catch-up.
 	localCopies map[string]reconcile.Drive
 }
 
-// isConsistent reports whether all folders are listed, and nothing in the remote tree is ahead of the cursor.
-func (f *feed) isConsistent() bool { return !f.aheadOfCursor && f.Count[unlisted] == 0 }
+// isConsistent reports whether all folders are listed that can be, and nothing in the remote tree is ahead of the cursor.
+func (f *feed) isConsistent() bool { return !f.aheadOfCursor && !f.hasFoldersToList() }
 
 // catchUp reads listings and changes until the remote tree is a consistent snapshot of the drive. Until then, the tree
 // must not be used for planning.
 func (f *feed) catchUp(ctx context.Context) error {
 	for f.hasUnreadChanges || !f.isConsistent() {
 		var err error
-		if f.Cursor != "" && f.Count[unlisted] > 0 && !f.hasUnreadChanges {
+		if f.Cursor != "" && f.hasFoldersToList() && !f.hasUnreadChanges {
 			err = f.listBatch(ctx)
 		} else {
 			err = f.readChanges(ctx)
@@ -67,6 +71,8 @@ func (f *feed) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
+	f.forgetListed()
+	f.doubtMoves()
 	return f.finishCatchUp()
 }
 
@@ -141,8 +147,13 @@ func (f *feed) applyChange(change api.DriveChange) {
 		if parent.Drive.HasIgnored && f.byDriveID(change.ID).ID == 0 {
 			f.change(parent.ID, func(item *syncItem) { item.Drive.Unlisted = true })
 		}
-		if change.Shared {
+		if isOutOfReach := change.Folder && change.Name == ""; isOutOfReach || change.Shared {
 			f.forgetExpectedDeletions()
+		}
+		// A folder that was shared without this user must not be created again for its unsent files.
+		if folder := f.byDriveID(change.ID); change.Shared && folder.ID > reconcile.Root {
+			f.change(folder.ID, func(item *syncItem) { item.Drive.Shared = true })
+			f.markShared(folder.ID)
 		}
 		change.Parent = "" // applyEntry removes an entry that has no parent
 	}
@@ -187,7 +198,7 @@ func (f *feed) notePrivacy(root api.DriveEntry) {
 
 // listBatch lists some of the folders whose children are not known yet. A recursive listing would include ignored folders.
 func (f *feed) listBatch(ctx context.Context) error {
-	folders := f.list(unlisted, 0, planBatchSize)
+	folders := f.nextToList(planBatchSize)
 	lookups := make([]api.Lookup, len(folders))
 	for i, folder := range folders {
 		lookups[i].In = f.Get(folder).Drive.ID
@@ -198,11 +209,11 @@ func (f *feed) listBatch(ctx context.Context) error {
 	for _, folder := range folders {
 		var listing api.Listing
 		var err error
+		began := time.Now()
 		f.await(ctx, func() { listing, err, _ = next() })
 		f.aheadOfCursor = true
 		if err != nil {
-			f.hasUnreadChanges = true // the folder may be gone
-			return err
+			return f.postponeListing(ctx, folder, began, err)
 		}
 		f.change(folder, func(item *syncItem) { item.Drive.HasIgnored = false })
 		for _, entry := range listing.Entries {
@@ -210,7 +221,7 @@ func (f *feed) listBatch(ctx context.Context) error {
 			f.applyEntry(entry, false /* isChange */)
 			f.checkpoint()
 		}
-		f.change(folder, func(item *syncItem) { item.Drive.Unlisted = false })
+		f.markListed(folder)
 	}
 	return nil
 }
@@ -239,6 +250,9 @@ func (f *feed) applyEntry(entry api.DriveEntry, isChange bool) {
 		f.goneAt[entry.ID] = time.Now()
 		if item.Has(remote) && entry.Parent != "" && entryPlace != item.On[remote].Place {
 			f.change(item.ID, func(item *syncItem) { item.Drive.MovedAway = true })
+			if isChange && !ignored {
+				f.movedAway = append(f.movedAway, item.ID)
+			}
 		}
 		f.drop(item.ID, false /* unsure */)
 		return
@@ -323,6 +337,9 @@ func (f *feed) drop(id itemID, unsure bool) {
 	f.changeSubtree(remote, id, func(item *syncItem) {
 		item.On[remote].Place = place{}
 		item.Drive.Unsure = unsure
+		if f.Expected[item.Drive.ID] != expectGone { // the feed omits what happened while it was out of reach
+			delete(f.Expected, item.Drive.ID)
+		}
 		item.Disk.Ambiguous = item.Disk.Ambiguous && unsure // a deleted file has no links to protect
 		if f.diskTraits.HidesEdits {                        // read the file again before it is removed
 			item.On[local].Hash = reconcile.Hash{}
@@ -339,6 +356,12 @@ func (f *feed) resolveUnsure(ctx context.Context, item syncItem) error {
 	if err != nil && !driveapi.IsGone(err) {
 		return err
 	}
+	if err == nil && entry.Deleted == nil {
+		f.aheadOfCursor = true
+		if err := f.addAncestors(ctx, entry.Parent); err != nil {
+			return err
+		}
+	}
 
 	item.Drive.Unsure = false
 	item.Drive.Purged = driveapi.Status(err) == http.StatusGone
@@ -349,7 +372,6 @@ func (f *feed) resolveUnsure(ctx context.Context, item syncItem) error {
 	f.Put(item)
 	if err == nil && entry.Deleted == nil {
 		f.applyEntry(entry, false /* isChange */)
-		f.aheadOfCursor = true
 	}
 	return nil
 }

@@ -93,10 +93,17 @@ func (m matcher) matchCovered() error {
 
 	trashes := map[string]trashView{} // by drive
 	for parent := range parents {
-		trash, err := m.trashFor(parent, trashes)
-		if err == nil {
-			err = m.matchFolder(parent, trash)
+		folder := m.Get(parent)
+		if m.postponeIfUnlisted(folder, folder) {
+			continue
 		}
+		err := m.orPostpone(folder, func() error {
+			trash, err := m.trashFor(parent, trashes)
+			if err != nil {
+				return err
+			}
+			return m.matchFolder(parent, trash)
+		})
 		if err != nil {
 			return err
 		}
@@ -114,7 +121,7 @@ func (m matcher) matchCovered() error {
 // joinByName does now what the planner would do later. If a file were deleted in between, its copy would count as new.
 func (m matcher) joinByName() {
 	for id := range m.only {
-		if item := m.Get(id); item.Folder || !isNewLocally(item) {
+		if item := m.Get(id); item.Folder || !isNewLocally(item) || m.isPostponed(id) {
 			continue
 		}
 		step := reconcile.Next(m, id)
@@ -185,6 +192,8 @@ func (m matcher) trashFor(folder itemID, trashes map[string]trashView) (trashVie
 	trash, isKnown := trashes[driveapi.DriveIn(entry)]
 	if err == nil && !isKnown {
 		trash, err = m.trashOf(folder)
+	}
+	if err == nil {
 		trashes[driveapi.DriveIn(entry)] = trash
 	}
 	trash.path = m.foldPath(entry.Path)

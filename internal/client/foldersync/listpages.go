@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/client/foldersync/reconcile"
@@ -30,24 +31,27 @@ func (f *feed) readAllChanges(ctx context.Context) error {
 
 // listNextPages fetches one batch of listings, in which the requested folders come first. A folder stays unlisted until
 // its last page.
-func (f *feed) listNextPages(ctx context.Context, requested, others []itemID) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
+func (f *feed) listNextPages(ctx context.Context, requested, others []itemID) error {
 	starts := map[itemID]string{}
+	folders := slices.Concat(requested, others)
 	var lookups []api.Lookup
-	for _, folder := range slices.Concat(requested, others) {
+	for _, folder := range folders {
 		starts[folder] = f.nextPage[folder]
 		// The root is listed on its own, so that it can be shown at once.
 		lookups = append(lookups, api.Lookup{In: f.Get(folder).Drive.ID, After: starts[folder], Recursive: folder != reconcile.Root})
 	}
 
 	var pages api.Listings
+	var errs []error // by lookup, if they were made one by one
+	began := time.Now()
 	f.await(ctx, func() {
+		batchCtx, cancel := context.WithTimeout(ctx, requestTimeout/2)
+		defer cancel()
 		request := driveapi.Request{Method: http.MethodPost, Path: "batch/lookup"}
-		err = f.client.Call(ctx, request, api.LookupBatch{Lookups: lookups, Fresh: true}, &pages)
-		// The previous release has no batches. For a missing folder, its own request returns the error.
+		err := f.client.Call(batchCtx, request, api.LookupBatch{Lookups: lookups, Fresh: true}, &pages)
+		// One folder can fail the batch. Its own request returns the error.
 		if err != nil || len(pages.Results) == 0 || pages.Results[0].Listing == nil {
-			pages.Results, err = f.lookUpEach(ctx, lookups[:min(cmp.Or(len(requested), len(others)), maxConcurrentLists)])
+			pages.Results, errs = f.lookUpEach(ctx, lookups[:min(cmp.Or(len(requested), len(others)), maxConcurrentLists)])
 		}
 	})
 	f.aheadOfCursor = true // also after an error, because a folder may be gone
@@ -75,11 +79,21 @@ func (f *feed) listNextPages(ctx context.Context, requested, others []itemID) (e
 	for _, folder := range continued {
 		f.markListed(folder)
 	}
-	return err
+	for i, err := range errs {
+		if err == nil {
+			continue
+		}
+		if err := f.postponeListing(ctx, folders[i], began, err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// lookUpEach answers lookups with concurrent requests. It returns the first error along with the other results.
-func (f *feed) lookUpEach(ctx context.Context, lookups []api.Lookup) ([]api.LookupResult, error) {
+// lookUpEach answers lookups with concurrent requests. It returns a result or an error for each.
+func (f *feed) lookUpEach(ctx context.Context, lookups []api.Lookup) ([]api.LookupResult, []error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout/2)
+	defer cancel()
 	results := make([]api.LookupResult, len(lookups))
 	errs := make([]error, len(lookups))
 	var wg sync.WaitGroup
@@ -92,7 +106,7 @@ func (f *feed) lookUpEach(ctx context.Context, lookups []api.Lookup) ([]api.Look
 		})
 	}
 	wg.Wait()
-	return results, cmp.Or(errs...)
+	return results, errs
 }
 
 // applyPage adds the entries of a folder's next page to the remote tree.
@@ -108,5 +122,6 @@ func (f *feed) applyPage(folder itemID, page api.Listing) {
 
 func (f *feed) markListed(folder itemID) {
 	delete(f.nextPage, folder)
+	delete(f.failedLists, folder)
 	f.change(folder, func(item *syncItem) { item.Drive.Unlisted = false })
 }

@@ -265,5 +265,6 @@ func Unsync(ctx context.Context, dir string) error {
 	if err := clearMarks(dir); err != nil {
 		return fmt.Errorf("make locked files writable: %w", err)
 	}
+	clearViewOnly(dir)
 	return os.RemoveAll(metaDir)
 }

@@ -2,6 +2,7 @@ package foldersync
 
 import (
 	"context"
+	"errors"
 	"io"
 	"iter"
 	"path"
@@ -35,7 +36,7 @@ type matcher struct {
 	only map[itemID]bool // if set, the other local items are known to be matched correctly
 }
 
-func (m matcher) covers(id itemID) bool { return m.only == nil || m.only[id] }
+func (m matcher) covers(id itemID) bool { return (m.only == nil || m.only[id]) && !m.isPostponed(id) }
 
 // match runs once, when both trees of a new state are complete. It can be repeated after a failure or a crash.
 func (e *engine) match(ctx context.Context) error {
@@ -171,7 +172,9 @@ func (m matcher) matchFolder(folder itemID, trash trashView) error {
 		remoteItem := m.findRemoteByName(localItem, folder)
 		deletedWithName := deleted[filename.Fold(name)]
 		if localItem.Folder {
-			err = m.matchSubfolder(localItem, remoteItem, trash.subfolder(name, deletedWithName))
+			err = m.orPostpone(localItem, func() error {
+				return m.matchSubfolder(localItem, remoteItem, trash.subfolder(name, deletedWithName))
+			})
 		} else {
 			m.matchFile(localItem, remoteItem, deletedWithName)
 		}
@@ -185,6 +188,9 @@ func (m matcher) matchFolder(folder itemID, trash trashView) error {
 
 // matchSubfolder matches a local folder. It is joined with a shared folder only if it is known to be a copy of it.
 func (m matcher) matchSubfolder(localItem, remoteItem syncItem, trash trashView) error {
+	if m.postponeIfUnlisted(localItem, remoteItem) {
+		return nil
+	}
 	// The local copy of a shared folder has a marker file, from which sharedID reads the folder's ID.
 	if m.only != nil && remoteItem.Drive.Shared && !remoteItem.WasSynced() { // another folder may have got its excluded name
 		remoteItem.Drive.NewShare = true
@@ -297,6 +303,9 @@ func (m matcher) matchUnmarked(folder, shared itemID) (bool, error) {
 // allCameFromDrive reports whether each file below a local folder has the size and date of a version of the file at the
 // same path below counterpart. With shouldLink, it also links the files that do.
 func (m matcher) allCameFromDrive(folder, counterpart itemID, trash trashView, shouldLink bool) (bool, error) {
+	if f, hasFailed := m.feed.failedLists[counterpart]; hasFailed {
+		return false, errors.New(f.reason)
+	}
 	deleted, err := m.deletedFrom(trash)
 	if err != nil {
 		return false, err
@@ -412,12 +421,20 @@ func (m matcher) matchMovedShared() error {
 			localItem.Drive = reconcile.Drive{ID: driveID, Shared: true}
 			m.Put(localItem)
 		case remoteItem.Drive.Shared:
-			if err := m.joinFolders(localItem, remoteItem, trashView{}); err != nil {
+			if err := m.joinShared(localItem, remoteItem); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// joinShared joins a shared folder with its marked copy.
+func (m matcher) joinShared(localItem, remoteItem syncItem) error {
+	if m.postponeIfUnlisted(localItem, remoteItem) {
+		return nil
+	}
+	return m.orPostpone(localItem, func() error { return m.joinFolders(localItem, remoteItem, trashView{}) })
 }
 
 // link merges a local file and a drive file into one item, which counts as moved if their places differ.

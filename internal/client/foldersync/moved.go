@@ -128,7 +128,7 @@ func (m *moveMatcher) collectCandidates(folder itemID, driveFolderIDs []string) 
 		candidates := m.candidates(localItem, driveFolderIDs, goneEntries)
 		switch {
 		case localItem.Folder:
-			err = m.collectInSubfolder(localItem, candidates)
+			err = m.orPostpone(localItem, func() error { return m.collectInSubfolder(localItem, candidates) })
 		case len(candidates) > 0:
 			m.searches = append(m.searches, fileSearch{localItem.ID, candidates})
 		}
@@ -226,6 +226,9 @@ func (m *moveMatcher) assign() error {
 
 	for _, search := range unassigned {
 		localItem := m.Get(search.file)
+		if m.isPostponed(localItem.ID) {
+			continue
+		}
 		candidate, err := m.choose(localItem, search.candidates, m.isUnassigned)
 		// A file that was moved out of an excluded folder may have been downloaded again, and its old copy left behind.
 		isDuplicate := err == nil && candidate.ID == "" && m.only != nil
@@ -235,7 +238,7 @@ func (m *moveMatcher) assign() error {
 		if err != nil {
 			return err
 		}
-		if candidate.ID != "" {
+		if candidate.ID != "" && !m.isPostponed(localItem.ID) {
 			m.assigned[candidate.ID] = true
 			m.linkOccurrence(localItem, candidate, isDuplicate)
 		}
@@ -281,8 +284,12 @@ func (m *moveMatcher) choose(
 		if !candidate.predatesHistory {
 			continue
 		}
-		versions, err := m.versionsOf(candidate.ID)
-		if err != nil {
+		var versions []api.FileVersion
+		err := m.orPostpone(localItem, func() (err error) {
+			versions, err = m.versionsOf(candidate.ID)
+			return err
+		})
+		if err != nil || m.isPostponed(localItem.ID) {
 			return occurrence{}, err
 		}
 		for _, v := range versions {

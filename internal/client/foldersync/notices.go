@@ -83,7 +83,8 @@ func (e *engine) forgetSolved() {
 	maps.DeleteFunc(e.reportedCauses, func(_ string, told []itemID) bool {
 		return !slices.ContainsFunc(told, func(id itemID) bool {
 			item := e.Get(id)
-			return (item.Has(local) || item.Has(remote)) && !item.Settled() || e.lacksOfflineContent(item)
+			_, hasFailed := e.failureOf(id)
+			return hasFailed || (item.Has(local) || item.Has(remote)) && !item.Settled() || e.lacksOfflineContent(item)
 		})
 	})
 }

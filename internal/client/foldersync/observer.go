@@ -80,7 +80,7 @@ func (e *engine) summarise() {
 	}
 	s := &e.summarising.last
 	s.InSync = e.isInSync()
-	s.Pending = e.Count[unsettled]
+	s.Pending = e.countPending()
 	s.Locked = e.locks.shown
 	s.Deletions, s.Deleted = 0, nil
 	if e.needsConfirmation() && !e.shouldDeferDeletions() {
@@ -134,6 +134,9 @@ func (e *engine) listStuck() (list []Stuck) {
 	maps.DeleteFunc(e.summarising.stuck, func(id itemID, _ Stuck) bool {
 		item := e.Get(id)
 		_, isDelayed := e.delays[id]
+		if _, hasFailed := e.failureOf(id); hasFailed {
+			return false
+		}
 		isGone := !item.Has(local) && !item.Has(remote)
 		return isGone || item.Settled() || e.canPlan() && !isDelayed && reconcile.Next(e, id).Reason == ""
 	})

@@ -40,6 +40,7 @@ func (e *engine) takeFolderRequests() {
 			e.onDemand.requested[r] = missing
 			e.onDemand.busy = true
 			e.offline.until = time.Time{} // the connection may be back
+			e.feed.failedLists.retryNow(e.byIdentity(r.folder).ID)
 		}
 	}
 }
@@ -59,7 +60,7 @@ func (e *engine) listIncrementally(ctx context.Context) error {
 
 	// Local files that a lost or outdated state does not explain can only be matched with the whole tree.
 	needsMatch := e.Unmatched || len(e.feed.localCopies) > 0 || e.hasIncluded()
-	if needsMatch || e.Count[unlisted] == 0 {
+	if needsMatch || len(e.Postponed) > 0 || !e.feed.hasFoldersToList() {
 		e.onDemand.partial = false
 		return e.save()
 	}
@@ -74,20 +75,21 @@ func (e *engine) listIncrementally(ctx context.Context) error {
 	if err := e.feed.readAllChanges(ctx); err != nil {
 		return err
 	}
+	e.feed.forgetListed()
 	return e.saveIfChanged() // the listed folders now have indexes
 }
 
 // foldersToList returns unlisted folders. It returns none while the engine is only needed to create requested entries.
 func (e *engine) foldersToList() (requested, others []itemID) {
 	for r := range e.onDemand.requested {
-		if folder := e.byIdentity(r.folder); folder.Has(remote) && folder.Drive.Unlisted {
+		if folder := e.byIdentity(r.folder); isUnlisted(folder) && !e.feed.failedLists.isPostponed(folder.ID) {
 			requested = append(requested, folder.ID)
 		}
 	}
 	if len(requested) == 0 && e.onDemand.busy {
 		return nil, nil
 	}
-	others = e.list(unlisted, 0, maxBatchLists)
+	others = e.feed.nextToList(maxBatchLists)
 	return requested, slices.DeleteFunc(others, func(id itemID) bool { return slices.Contains(requested, id) })
 }
 
@@ -129,9 +131,15 @@ func (e *engine) saveIfChanged() error {
 // completeFolder starts the steps that a requested folder needs, and reports whether it needs none.
 func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete bool, err error) {
 	folder := e.byIdentity(r.folder)
+	f, hasFailed := e.failureOf(folder.ID)
+	if !hasFailed && !folder.Has(remote) {
+		f, hasFailed = e.failureAround(folder.ID)
+	}
 	switch {
 	case e.Unmatched:
 		return false, nil
+	case hasFailed:
+		return false, f.lastingError()
 	case !folder.Has(remote):
 		return e.completeLocalFolder(ctx, folder), nil
 	case !folder.Has(local): // it was removed
@@ -156,13 +164,38 @@ func (e *engine) completeFolder(ctx context.Context, r *folderRequest) (complete
 	if err := e.addWantedEntries(ctx, r, folder.ID); err != nil {
 		return false, err
 	}
+	// The request fails only when nothing else can be created, since a program may be waiting for another entry.
+	isProgressing := false
 	for _, id := range missing[:min(len(missing), planBatchSize)] {
-		if d := e.delays[id]; d.length > retryPeriod && e.isDelayed(id) && e.isMissing(id) {
-			return false, fmt.Errorf("create %s: %s", e.displayPath(id), d.reason)
+		if !e.isMissing(id) {
+			continue
 		}
 		e.addEntry(ctx, id)
+		if entryErr := e.creationError(id); entryErr != nil {
+			err = entryErr
+		} else {
+			isProgressing = true
+		}
 	}
-	return len(missing) == 0, nil
+	if isProgressing {
+		return false, nil
+	}
+	return len(missing) == 0, err
+}
+
+// creationError returns why a missing entry still cannot be created after retryPeriod, or nil.
+func (e *engine) creationError(id itemID) error {
+	d := e.delays[id]
+	f, hasFailed := e.failureOf(id)
+	switch {
+	case !hasFailed && d.length <= retryPeriod || !e.isMissing(id):
+		return nil
+	case hasFailed && d.reason == "" && reconcile.Next(e, id).Kind != reconcile.Create:
+		return f.lastingError()
+	case d.length > retryPeriod && e.isDelayed(id):
+		return fmt.Errorf("create %s: %s", e.displayPath(id), d.reason)
+	}
+	return nil
 }
 
 // completeLocalFolder handles a folder that is not in the remote tree. It may have been moved into an unlisted folder
@@ -175,7 +208,7 @@ func (e *engine) completeLocalFolder(ctx context.Context, folder syncItem) (comp
 			return false
 		}
 	}
-	return e.isOnline() && e.Count[unlisted] == 0 && !folder.Drive.Unsure
+	return e.isOnline() && !e.feed.hasFoldersToList() && !folder.Drive.Unsure
 }
 
 // isMissing reports whether an entry of the drive has yet to be created locally, or to be compared with the file that a
@@ -204,7 +237,7 @@ func (e *engine) addEntry(ctx context.Context, id itemID) {
 	item := e.Get(step.Item)
 	switch {
 	case step.Kind == reconcile.Create && step.Side == local:
-	case step.Kind == reconcile.Join && !item.WasSynced() && e.inFlight[item.ID] == nil:
+	case step.Kind == reconcile.Join && !item.WasSynced() && e.inFlight[item.ID] == nil && !e.failedMatches.isPostponed(item.ID):
 	case step.Kind == reconcile.Read, step.Kind == reconcile.Agree:
 	default:
 		return
@@ -214,7 +247,7 @@ func (e *engine) addEntry(ctx context.Context, id itemID) {
 
 // checkFirstListing ends the first listing if no entry is missing. The remote tree must be whole.
 func (e *engine) checkFirstListing() {
-	if !e.Virtual.inFirstListing() || e.Count[unlisted] > 0 || e.anyUnsettled(e.isMissing) {
+	if !e.Virtual.inFirstListing() || e.Count[unlisted] > 0 || len(e.Postponed) > 0 || e.anyUnsettled(e.isMissing) {
 		return
 	}
 	if e.saveIfChanged() == nil { // an error is sticky, and ends the round

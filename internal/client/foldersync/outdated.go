@@ -86,7 +86,7 @@ func (m matcher) matchNewShared(localItem syncItem) error {
 		return nil
 	}
 	m.changeSubtree(local, localItem.ID, func(localItem *syncItem) { localItem.Unverified = !localItem.Folder })
-	return m.joinFolders(localItem, remoteItem, trashView{})
+	return m.joinShared(localItem, remoteItem)
 }
 
 // linkCopy links the local file at a path with the file of the drive that it resembled. A Verify step follows.

@@ -3,17 +3,20 @@ package foldersync
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/client/localfs"
 )
 
-// This file tells a mount which shared folders are read-only.
+// This file follows which shared folders are read-only, and tells a mount. viewonly.go handles a synced folder.
 
 const (
 	shownAccessMaxAge = 5 * time.Second // for the modes that programs see
 	accessWait        = 2 * time.Second // after this, a write is refused on the basis of the last known access
+
+	limitsPollInterval = 5 * time.Minute // see needsPolling
 )
 
 // mountAccess is a snapshot for the mount's goroutines.
@@ -29,7 +32,7 @@ type mountedShare struct {
 }
 
 func (e *engine) publishAccess() {
-	if e.Virtual == nil || e.settings.Paused { // a paused engine cannot refresh the limits
+	if e.settings.Paused { // a paused engine cannot refresh the limits
 		return
 	}
 	if all := e.quota.limits.byFolder.Load(); all != nil {
@@ -39,10 +42,15 @@ func (e *engine) publishAccess() {
 				current[id] = limit.isReadOnly
 			}
 		}
-		if !maps.Equal(current, e.ReadOnly) {
+		editable := *e.quota.limits.editable.Load()
+		if !maps.Equal(current, e.ReadOnly) || !slices.Equal(editable, e.Editable) {
 			e.ReadOnly = current
+			e.Editable = editable
 			e.unsaved++
 		}
+	}
+	if e.Virtual == nil {
+		return
 	}
 	shares := map[localfs.Identity]mountedShare{}
 	for id, isReadOnly := range e.ReadOnly {
@@ -58,7 +66,12 @@ func (e *engine) runLimitRefresh(ctx context.Context) {
 	for ctx.Err() == nil {
 		e.quota.limits.refresh(ctx, 0)
 		refreshed := time.Now()
+		var poll <-chan time.Time
+		if e.quota.limits.needsPolling() {
+			poll = time.After(e.scaled(limitsPollInterval))
+		}
 		select {
+		case <-poll:
 		case <-e.limitsWanted:
 			lifecycle.Sleep(ctx, e.scaled(limitsMaxAge)-time.Since(refreshed))
 		case <-ctx.Done():

@@ -56,8 +56,7 @@ func (e *engine) applyRemoteStepsWithin(ctx context.Context, timeout time.Durati
 	}
 	const maxBlockedBatches = 32 // a firewall may block one name, or everything
 	isBlocked := driveapi.IsBlocked(err) && e.pass.blockedBatches < maxBlockedBatches
-	isServerFault := driveapi.Status(err) == http.StatusInternalServerError
-	if (isClientError(err) || isBlocked || isRejected(err) || isServerFault) && len(steps) > 1 {
+	if len(steps) > 1 && (isClientError(err) || isBlocked || isRejected(err) || e.isFaultOfOneRequest(ctx, err)) {
 		e.applyRemoteSteps(ctx, steps[:len(steps)/2])
 		e.applyRemoteSteps(ctx, steps[len(steps)/2:])
 		return
@@ -76,6 +75,17 @@ func (e *engine) applyRemoteStepsWithin(ctx context.Context, timeout time.Durati
 			e.recordRemoteStep(step, result.Entries[i])
 		}
 	}
+}
+
+// isFaultOfOneRequest reports whether err is a server error although the server answers other requests.
+func (e *engine) isFaultOfOneRequest(ctx context.Context, err error) bool {
+	if driveapi.Status(err) < http.StatusInternalServerError {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err = e.feed.client.Changes(ctx, "", 0)
+	return err == nil
 }
 
 // handleFailedStep schedules a retry or, if the user may not make the change, plans to undo it locally.

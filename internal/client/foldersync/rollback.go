@@ -166,7 +166,7 @@ func (f *feed) confirmWrite(entry api.DriveEntry) {
 	}
 }
 
-// forgetExpectedDeletions is called when a shared folder is gone. The feed will never report the deletions that were in it, and
+// forgetExpectedDeletions is called when a folder is out of reach. The feed will never report the deletions that were in it, and
 // those cannot be told from the others.
 func (f *feed) forgetExpectedDeletions() {
 	maps.DeleteFunc(f.Expected, func(_, cid string) bool { return cid == expectGone })
@@ -175,7 +175,7 @@ func (f *feed) forgetExpectedDeletions() {
 // finishCatchUp is called when the drive is listed and the feed is read to its end. A write that the feed has still not
 // reported was lost in a rollback.
 func (f *feed) finishCatchUp() error {
-	if key, _ := f.bucket[parked].Cursor().First(); key != nil {
+	if key, _ := f.bucket[parked].Cursor().First(); key != nil && f.Count[unlisted] == 0 {
 		f.clearBucket(parked)
 	}
 	for id, cid := range f.Expected {

@@ -141,7 +141,7 @@ func (c *codec) item(item *syncItem) {
 	varints(c, &drive.OldPlaceDigest)
 	c.flags(&item.Unverified, &disk.RoutineDeletion, &drive.Stale, &drive.OlderThanSynced, &drive.Purged, &drive.Guessed,
 		&drive.Renumbered, &drive.Duplicate, &disk.Ambiguous, &disk.IsSuccessor, &drive.FromOutside, &disk.Recreated,
-		&drive.IsPrivate, &drive.MovedAway)
+		&drive.IsPrivate, &drive.MovedAway, &disk.ViewOnly)
 
 	// The remaining fields are stored only if they are set. Format 2 ends after the first.
 	departure := &disk.Departure

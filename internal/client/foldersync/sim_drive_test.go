@@ -2,7 +2,6 @@ package foldersync
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -32,6 +31,12 @@ type simDrive struct {
 	entries map[string]*simEntry
 	changes []api.DriveChange // a cursor is an index
 	changed chan struct{}     // closed and replaced after a change
+
+	// See sim_colleague_test.go.
+	locks        map[string]time.Time
+	everLocked   []string
+	lockPosition uint64
+	faults       map[string]int
 }
 
 var simSharedNames = []string{"Team", "Board"}
@@ -41,6 +46,8 @@ type simEntry struct {
 	firstName      string
 	versions       []api.FileVersion // oldest first, like contents
 	contents       []string
+	isRestricted   bool
+	takenFrom      string // the folder from which a colleague has taken it away
 }
 
 func (e *simEntry) content() string { return e.contents[len(e.contents)-1] }
@@ -51,6 +58,8 @@ type simHandler func(r *http.Request, e *simEntry) any
 func newSimDrive() *simDrive {
 	top := &simEntry{DriveEntry: api.DriveEntry{ID: api.DriveTop, Folder: true, Created: time.Now()}}
 	d := &simDrive{ServeMux: http.NewServeMux(), entries: map[string]*simEntry{top.ID: top}, changed: make(chan struct{})}
+	d.entries[simArchive] = &simEntry{DriveEntry: api.DriveEntry{ID: simArchive, Folder: true}}
+	d.locks, d.lockPosition, d.faults = map[string]time.Time{}, 1, map[string]int{}
 	constant := func(result any) simHandler { return func(*http.Request, *simEntry) any { return result } }
 	for pattern, handler := range map[string]simHandler{
 		"GET links/0/replace":               constant(http.StatusMethodNotAllowed),
@@ -66,6 +75,7 @@ func newSimDrive() *simDrive {
 		"GET activity":                      constant(struct{}{}),
 		"PUT files/{id}/lock":               constant(struct{}{}),
 		"DELETE files/{id}/lock":            constant(struct{}{}),
+		"POST files/{id}/lock/conflict":     constant(struct{}{}),
 		"POST batch/lookup":                 constant(http.StatusNotFound),
 		"POST batch/upload":                 constant(http.StatusNotFound),
 		"OPTIONS ":                          constant(http.StatusNotFound),
@@ -82,7 +92,10 @@ func (d *simDrive) respond(w http.ResponseWriter, r *http.Request, handler simHa
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var result any = http.StatusNotFound
-	if id := r.PathValue("id"); id == "" || d.entries[id] != nil {
+	id := r.PathValue("id")
+	if status := d.faultOf(r, id); status != 0 {
+		result = status
+	} else if id == "" || d.entries[id] != nil && !d.isHidden(d.entries[id]) {
 		result = handler(r, d.entries[id])
 	}
 	switch result := result.(type) {
@@ -90,6 +103,8 @@ func (d *simDrive) respond(w http.ResponseWriter, r *http.Request, handler simHa
 		problem := api.Problem{Status: result, Detail: http.StatusText(result)}
 		if result == http.StatusForbidden {
 			problem.Code = api.CodeSubfolder
+		} else if result == http.StatusLocked {
+			problem.Code = api.CodeLocked
 		}
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(result)
@@ -118,7 +133,9 @@ func (d *simDrive) describe(e *simEntry) api.DriveEntry {
 	return entry
 }
 
-func (d *simDrive) isLive(e *simEntry) bool { return e != nil && d.describe(e).Deleted == nil }
+func (d *simDrive) isLive(e *simEntry) bool {
+	return e != nil && d.describe(e).Deleted == nil && !d.isHidden(e)
+}
 
 func (d *simDrive) isBelow(id, folder string) bool {
 	for id != "" && id != folder {
@@ -178,6 +195,10 @@ func (d *simDrive) record(r *http.Request, e *simEntry, was api.DriveLocation) {
 		change.What = "gone"
 	}
 	d.changes = append(d.changes, change)
+	d.notify()
+}
+
+func (d *simDrive) notify() {
 	close(d.changed)
 	d.changed = make(chan struct{})
 }
@@ -187,7 +208,10 @@ func (d *simDrive) readChanges(r *http.Request, _ *simEntry) any {
 	if err != nil && r.FormValue("from") == "" {
 		since = len(d.changes)
 	}
-	if wait, _ := strconv.Atoi(r.FormValue("wait")); wait > 0 && since == len(d.changes) {
+	lockPosition, err := strconv.ParseUint(r.FormValue("locks"), 10, 64)
+	wantsLocks := err == nil
+	hasNewLocks := wantsLocks && lockPosition < d.lockPosition
+	if wait, _ := strconv.Atoi(r.FormValue("wait")); wait > 0 && since == len(d.changes) && !hasNewLocks {
 		changed := d.changed
 		d.mu.Unlock()
 		select {
@@ -199,14 +223,19 @@ func (d *simDrive) readChanges(r *http.Request, _ *simEntry) any {
 	}
 	const pageSize = 20 // small, so that the engine sees incomplete series of changes
 	end := min(since+pageSize, len(d.changes))
-	return api.DriveChanges{Changes: d.changes[since:end], Cursor: strconv.Itoa(end), More: end < len(d.changes)}
+	result := api.DriveChanges{Cursor: strconv.Itoa(end), More: end < len(d.changes)}
+	result.Changes = d.asSeenNow(d.changes[since:end], r.FormValue("from") != "")
+	if wantsLocks {
+		result.Locks = d.lockChanges(lockPosition)
+	}
+	return result
 }
 
 func (d *simDrive) list(r *http.Request, folder *simEntry) any {
 	listing := api.Listing{Entry: d.describe(folder)}
 	wantsTrash := r.FormValue("trash") != ""
 	for _, e := range d.find(func(e *simEntry) bool {
-		return wantsTrash == (e.Deleted != nil) && (wantsTrash || e.Parent == folder.ID)
+		return wantsTrash == (e.Deleted != nil) && (wantsTrash || e.Parent == folder.ID) && !d.isHidden(e)
 	}) {
 		listing.Entries = append(listing.Entries, d.describe(e))
 	}
@@ -236,20 +265,15 @@ func (d *simDrive) store(r *http.Request, target *simEntry) any {
 		return http.StatusPreconditionFailed
 	case target.Folder:
 		target = d.add(target.ID, name, false /* isFolder */)
+	case !d.locks[target.ID].IsZero():
+		return http.StatusLocked
 	case r.Header.Get("If-Match") != `"`+target.CID+`"`:
 		return http.StatusPreconditionFailed
 	}
 
 	d.onStore(senderOf(r), target, string(content), r.URL.Query().Has("recreated"))
-	target.Version++
-	target.CID = fmt.Sprintf("%.8x", sha256.Sum256(content))
-	target.Size = int64(len(content))
-	target.Changed = time.Now()
-	target.Modified, _ = time.Parse(time.RFC3339Nano, r.URL.Query().Get("modified"))
-	target.contents = append(target.contents, string(content))
-	target.versions = append(target.versions, api.FileVersion{
-		Version: target.Version, CID: target.CID, Size: target.Size, Created: target.Changed, Modified: target.Modified,
-	})
+	modified, _ := time.Parse(time.RFC3339Nano, r.URL.Query().Get("modified"))
+	d.addVersion(target, string(content), modified)
 	d.record(r, target, api.DriveLocation{})
 	return d.describe(target)
 }
@@ -288,6 +312,9 @@ func (d *simDrive) applySteps(r *http.Request, _ *simEntry) any {
 		return http.StatusBadRequest
 	}
 	for _, s := range batch.Steps {
+		if status := max(d.faultOf(r, s.In), d.faultOf(r, s.Move+s.Delete+s.Touch)); status != 0 {
+			return status
+		}
 		if s.Since != "" && d.hasChangedSince(s.Delete, s.Since) {
 			return http.StatusPreconditionFailed
 		}
@@ -350,6 +377,9 @@ func (d *simDrive) applyStep(r *http.Request, s api.DriveStep) (e *simEntry, sta
 	if s.If != e.CID {
 		return nil, http.StatusPreconditionFailed
 	}
+	if status := d.checkColleague(s, e); status != 0 {
+		return nil, status
+	}
 	e = new(*e)
 	switch {
 	case s.Delete != "":
@@ -382,7 +412,7 @@ func (d *simDrive) tree() simTree {
 	tree := simTree{}
 	for _, e := range d.entries {
 		switch entry := d.describe(e); {
-		case entry.Deleted != nil || e.Parent == "":
+		case entry.Deleted != nil || e.Parent == "" || d.isHidden(e):
 		case e.Folder:
 			tree[entry.Path] = simFolder
 		default:

@@ -17,7 +17,7 @@ type simOp struct {
 	Do    string        `json:"do"`
 	Path  string        `json:"path,omitempty"`
 	To    string        `json:"to,omitempty"`
-	Style string        `json:"style,omitempty"` // a key of simSaveStyles
+	Style string        `json:"style,omitempty"` // a key of simSaveStyles, or the status of a fault
 	Gap   time.Duration `json:"gap,omitempty"`   // in the middle of a save
 	Wait  time.Duration `json:"wait,omitempty"`  // afterwards
 }
@@ -63,6 +63,16 @@ func newSimGenerator(seed uint64) *simGenerator {
 	}
 	if g.IntN(2) == 0 {
 		g.pending = append(g.pending, simOp{Do: "share"})
+		for _, group := range [][]string{
+			{simAddFolder, simMove, simMove},
+			{simAddFolder, simTakeAway, simRestrict, simAddMember, simReveal},
+			{simLock, simLock, simUnlock},
+			{simAddFolder, simAddMember, simBreak, simBreak, simRepair},
+		} {
+			if g.IntN(5) < 3 {
+				g.choices = append(g.choices, group...)
+			}
+		}
 	}
 	return g
 }
@@ -152,6 +162,24 @@ func (g *simGenerator) choose(c *simComputer, tree simTree, rules ignore.Rules) 
 		return only(len(rules) > 0, op(do, pick(g, append(excluded, newFolder)), ""))
 	case "delete excluded":
 		return only(len(excluded) > 0, op("delete", pick(g, excluded), ""))
+	case simAddFolder:
+		add := op(do, newFolder, "")
+		if slices.Contains(g.choices, simBreak) && g.IntN(2) == 0 {
+			add.Style = pick(g, simFaultStatuses)
+		}
+		return only(tree[newFolder] == "" && len(folders) < 10, add)
+	case simMove:
+		return []simOp{pick(g, []simOp{op(do, file, newFile), op(do, folder, newFolder)})}
+	case simTakeAway:
+		return []simOp{op(do, pick(g, []string{file, folder}), "")}
+	case simRestrict, simAddMember:
+		return []simOp{op(do, folder, "")}
+	case simLock:
+		return only(file != "", op(do, file, ""))
+	case simBreak:
+		fault := op(do, pick(g, []string{file, folder}), "")
+		fault.Style = pick(g, simFaultStatuses)
+		return only(fault.Path != "", fault)
 	case "start":
 		return only(c.process == nil, op(do, "", ""))
 	case "resume":

@@ -194,6 +194,10 @@ func (s *simulation) play(op simOp) {
 	case "share":
 		s.drive.share()
 		s.advance(time.Second)
+	case simAddFolder, simMove, simTakeAway, simRestrict, simReveal, simAddMember, simLock, simUnlock, simBreak, simRepair:
+		for _, content := range s.drive.play(op.Do, op.Path, op.To, op.Style, op.N) {
+			s.written[content] = true
+		}
 	default:
 		s.computers[op.On].do(op)
 	}

@@ -1,6 +1,7 @@
 package foldersync
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"regexp"
@@ -13,7 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 )
 
-// This file asserts the four rules in DESIGN.md.
+// This file asserts the five rules in DESIGN.md.
 
 // A simIntent is what a user has done since their computer was last in sync. It limits what the engine may do.
 type simIntent struct {
@@ -87,8 +88,33 @@ func (s *simulation) checkDeletion(by string, file *simEntry) {
 // simSettleTime allows for a request that hangs, the longest backoff, and the wait for a save to finish.
 const simSettleTime = 4 * time.Minute
 
-// settle ends all faults, lets the engines work, and checks the result.
+// settle ends all faults, lets the engines work, and checks the result. The faults of single items last through a first check.
 func (s *simulation) settle() {
+	if s.drive.hasFaults() {
+		s.checkBesideFaults()
+		s.drive.play(simRepair, "", "", "", 0)
+	}
+	s.checkSettled()
+}
+
+// checkBesideFaults fails unless a new file of each computer reaches the others.
+func (s *simulation) checkBesideFaults() {
+	s.checkSettled()
+	var probes []string
+	for c := range s.each() {
+		n := 90_000 + len(s.written)
+		probes = append(probes, fmt.Sprint("probe ", n))
+		c.do(simOp{N: n, Do: "create", Path: probes[len(probes)-1]})
+	}
+	s.advance(simSettleTime / 8)
+	for c := range s.each() {
+		if slices.ContainsFunc(probes, func(probe string) bool { return !c.isFile(probe) }) {
+			s.failf("rule 5: one item has stopped a computer: %s has %v", c.name, c.tree("."))
+		}
+	}
+}
+
+func (s *simulation) checkSettled() {
 	for c := range s.each() {
 		c.network.set(simConnected)
 		c.setPaused(false)
@@ -111,7 +137,7 @@ func (s *simulation) settle() {
 	if diff := cmp.Diff(before, s.snapshot()); diff != "" {
 		s.failf("rule 2: the engines made progress only after a request for the status:\n%s", diff)
 	}
-	s.checkNothingIsLost(slices.Collect(maps.Values(before))...)
+	s.checkNothingIsLost(append(slices.Collect(maps.Values(before)), s.drive.hiddenContents())...)
 }
 
 func (s *simulation) snapshot() map[string]simTree {
@@ -186,6 +212,8 @@ func (s *simulation) finish() {
 	for c := range s.each() {
 		c.useOfficeProgram(simOp{Do: "close"})
 	}
+	s.drive.play(simReveal, "", "", "", 0)
+	s.drive.play(simUnlock, "", "", "", 0)
 	for s.settle(); !s.hasFailed() && slices.ContainsFunc(slices.Collect(s.each()), (*simComputer).hasExclusions); s.settle() {
 		for c := range s.each() {
 			s.logf("%s includes everything", c.name)

@@ -6,6 +6,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
@@ -42,6 +43,11 @@ func (c *simComputer) abs(relPath string) string { return filepath.Join(c.dir, r
 func (c *simComputer) isFile(relPath string) bool {
 	content := c.read(relPath)
 	return content != "" && content != simFolder
+}
+
+func (c *simComputer) isReadOnly(relPath string) bool {
+	info, err := os.Lstat(c.abs(relPath))
+	return err == nil && info.Mode()&0o200 == 0
 }
 
 func (c *simComputer) isFree(relPath string) bool {
@@ -95,6 +101,7 @@ func (c *simComputer) changeFolder(op simOp) {
 	case op.Do == "make folder" && c.isFree(op.Path):
 		c.reuseInode(c.abs(op.Path), true /* isFolder */)
 		c.must(os.MkdirAll(c.abs(op.Path), 0o700))
+	case strings.HasPrefix(op.Do, "edit") && c.isReadOnly(op.Path):
 	case op.Do == "edit" && c.isFile(op.Path):
 		c.write(c.abs(op.Path), c.newContent(op, old), time.Now())
 	case op.Do == "edit keeping the date" && c.isFile(op.Path):
@@ -158,6 +165,9 @@ func (c *simComputer) createFile(name, content string) {
 func (c *simComputer) reuseInode(name string, isFolder bool) {
 	if free := c.freeInodes[isFolder]; len(free) > 0 {
 		c.must(os.Rename(free[len(free)-1], name))
+		if !isFolder && c.isReadOnly(strings.TrimPrefix(name, c.dir)) {
+			c.must(os.Chmod(name, 0o600))
+		}
 		c.freeInodes[isFolder] = free[:len(free)-1]
 	}
 }

@@ -77,7 +77,10 @@ type meta struct {
 	Expected  map[string]string // drive ID -> CID, for our writes that the feed has not reported yet
 
 	Mentioned map[string]string `cbor:",omitempty"` // inode and birth time -> path, for the local folders that ignore rules name
-	ReadOnly  map[string]bool   `cbor:",omitempty"` // on a mount: by the drive ID of each shared folder
+	ReadOnly  map[string]bool   `cbor:",omitempty"` // by the drive ID of each shared folder
+
+	Editable    []string `cbor:",omitempty"` // the drive IDs of the files in read-only folders that the user may edit
+	HasViewOnly bool     `cbor:",omitempty"` // some item may be marked; see viewonly.go
 
 	IgnoresDrawingLocks bool `cbor:",omitempty"` // the trees have none, unless a rule includes them
 
@@ -85,6 +88,8 @@ type meta struct {
 
 	FormerRules [][]byte          `cbor:",omitempty"` // earlier contents of .valiseignore, until engine.matchIncluded has finished
 	Origins     map[string]origin `cbor:",omitempty"` // with the keys of Mentioned, for the folders that were synced until their exclusion
+
+	Postponed []localfs.Identity `cbor:",omitempty"` // the local entries that have yet to be matched; see unmatched.go
 }
 
 // A state stores the three trees in bbolt, and always has a write transaction open. The first error is sticky and
@@ -100,6 +105,8 @@ type state struct {
 	reads   int      // total rows read
 	writes  int      // total items written
 	touched []itemID // recently written items that are unsettled
+
+	written map[itemID]bool // if set, collects the written files and the moved folders, for reviewViewOnly
 }
 
 // openState loads the saved state. It starts an empty one if that is missing, has an unknown format, or was copied from
@@ -246,6 +253,10 @@ func (s *state) Put(item syncItem) {
 	if newRows[unsettled].key != nil && len(s.touched) < planBatchSize {
 		s.touched = append(s.touched, item.ID)
 	}
+	isMoved := old.On[remote].Parent != item.On[remote].Parent || old.Drive.Shared != item.Drive.Shared
+	if s.written != nil && item.Has(local) && (!item.Folder || isMoved) {
+		s.written[item.ID] = true
+	}
 	if old.Has(local) && !old.Folder && old.ID != reconcile.Root {
 		s.Files--
 	}
@@ -380,10 +391,20 @@ func (s *state) claimantOf(where place) (claimant syncItem) {
 	return claimant
 }
 
+const maxDepth = 2000 // a tree may have a cycle while changes are being read
+
+// ancestors yields an item and the folders above it on one side, without the root.
+func (s *state) ancestors(side reconcile.Side, id itemID) iter.Seq[itemID] {
+	return func(yield func(itemID) bool) {
+		for depth := 0; id > reconcile.Root && depth < maxDepth && yield(id); depth++ {
+			id = s.Get(id).On[side].Parent
+		}
+	}
+}
+
 // path returns an item's slash-separated path on one side. It returns "." for the root, and "" for an item that is not
 // attached to it.
 func (s *state) path(side reconcile.Side, id itemID) string {
-	const maxDepth = 2000 // the tree may have a cycle while changes are being read
 	var names []string
 	for id != reconcile.Root {
 		where := s.Get(id).On[side]

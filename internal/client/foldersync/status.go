@@ -40,6 +40,8 @@ type Status struct {
 	Hidden    []Note   `json:"hidden,omitempty"`   // some entries of the drive whose names are ignored
 	Polling   string   `json:"polling,omitempty"`  // why some folders are polled instead of watched
 
+	Unreadable []Note `json:"unreadable,omitempty"` // on a mount: files whose content could not be downloaded for a program
+
 	Locked []api.FileLock `json:"locked,omitempty"` // some files that other users have locked
 
 	Upload   Progress `json:"upload,omitzero"`
@@ -159,6 +161,9 @@ func (e *engine) locate(relPath string) (driveID, reason string) {
 		}
 		blocked := reconcile.Next(e, item.ID).Reason != ""
 		keepsFailing := e.delays[item.ID].length > time.Second
+		if f, hasFailed := e.failureAround(item.ID); hasFailed {
+			keepsFailing = f.length > time.Second
+		}
 		if !item.Settled() && (blocked || keepsFailing) {
 			reason = e.pendingReason(item.ID)
 		}
@@ -180,7 +185,7 @@ func (e *engine) locate(relPath string) (driveID, reason string) {
 func (e *engine) isInSync() bool {
 	// Unmatched means that a new state has not paired the two sides yet. Count holds the numbers of drive folders that
 	// must still be listed (unlisted) and of items that are not in sync (unsettled).
-	observing := e.Unmatched || len(e.scanner.pendingScans) > 0 || e.Count[unlisted] > 0
+	observing := e.Unmatched || len(e.scanner.pendingScans) > 0 || e.Count[unlisted] > 0 || len(e.Postponed) > 0
 	working := e.Count[unsettled] > 0 || len(e.inFlight) > 0 || !e.hasAllOfflineFiles()
 	return e.isOnline() && !observing && !working && !e.Virtual.inFirstListing() && !e.hasModifiedRetired()
 }
@@ -202,11 +207,12 @@ func (e *engine) status() Status {
 		Same:    e.isInSync(),
 		Problem: e.offline.reason,
 		Items:   e.Count[localNames] - e.Count[skipped],
-		Pending: e.Count[unsettled],
+		Pending: e.countPending(),
 		Offline: e.offlinePaths(),
 		Locked:  e.locks.shown,
 	}
 	s.Upload, s.Download = e.progress()
+	s.Unreadable = e.listFailedReads()
 	s.Listing = e.Virtual.inFirstListing()
 	s.OnlyListing = e.onlyLacksNames()
 
@@ -217,7 +223,7 @@ func (e *engine) status() Status {
 		s.Polling = e.scanner.watchErr.Error()
 	}
 
-	for _, id := range e.list(unsettled, 0, maxListed) {
+	for _, id := range e.listPending() {
 		s.Waiting = append(s.Waiting, Note{e.displayPath(id), e.pendingReason(id)})
 	}
 	if e.rulesMissing {
@@ -237,17 +243,54 @@ func (e *engine) status() Status {
 	return s
 }
 
+// countPending returns the number of items that are not in sync.
+func (e *engine) countPending() int {
+	count := e.Count[unsettled]
+	for _, id := range e.failedItems() {
+		if item := e.Get(id); item.Settled() {
+			count++
+		}
+	}
+	return count
+}
+
+// listPending returns some of those items. The ones that have failed come first, so that many others cannot hide them.
+func (e *engine) listPending() (ids []itemID) {
+	var delayed []itemID
+	for id, d := range e.delays {
+		if item := e.Get(id); d.reason != "" && !item.Settled() && (item.Has(local) || item.Has(remote)) {
+			delayed = append(delayed, id)
+		}
+	}
+	slices.Sort(delayed)
+	for _, id := range slices.Concat(e.failedItems(), delayed, e.list(unsettled, 0, maxListed)) {
+		if len(ids) < maxListed && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // pendingReason explains to the user why an item is not in sync.
 func (e *engine) pendingReason(id itemID) string {
 	item := e.Get(id)
 	if !e.isOnline() { // the remote tree may be inconsistent
 		return cmp.Or(item.Disk.Problem, "waiting for the server")
 	}
+	if f, hasFailed := e.failureOf(id); hasFailed {
+		return f.reason
+	}
 	if e.onDemand.partial {
 		return cmp.Or(item.Disk.Problem, "waiting for the list of your files")
 	}
 	step := reconcile.Next(e, id)
+	_, isInFailed := e.failureAround(id)
+	_, containsFailed := e.failureBelow(step)
 	switch {
+	case isInFailed:
+		return "its folder cannot be listed at present"
+	case containsFailed:
+		return "a folder in it cannot be listed at present"
 	case step.Reason != "" || e.delays[id].reason != "":
 		return cmp.Or(step.Reason, e.delays[id].reason)
 	case item.DeletedLocally():
@@ -308,6 +351,9 @@ func (s Status) String() string {
 	}
 	if s.Pending > maxShown {
 		fmt.Fprintf(&b, "  and %d more\n", s.Pending-maxShown)
+	}
+	for _, n := range s.Unreadable[:min(len(s.Unreadable), maxShown)] {
+		fmt.Fprintf(&b, "  %q could not be read: %s\n", n.Path, n.Why)
 	}
 	onlyInDrive := slices.DeleteFunc(slices.Clone(s.Hidden), func(n Note) bool {
 		return slices.Contains(s.Ignored, Note{n.Path, reasonIgnoredLocal})

@@ -120,7 +120,8 @@ func (e *engine) plan(ctx context.Context) {
 // that have had their one step in this round.
 func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 	blocked := func(id itemID) bool {
-		return id != 0 && (e.isDelayed(id) || planned[id] || e.inFlight[id] != nil || e.awaitSave(id))
+		_, hasFailed := e.failureAround(id)
+		return id != 0 && (hasFailed || e.isDelayed(id) || planned[id] || e.inFlight[id] != nil || e.awaitSave(id))
 	}
 	// An echo is one of our own uploads that the change feed has reported before its response arrived.
 	if blocked(id) || e.mayBeEcho(e.Get(id)) {
@@ -144,6 +145,9 @@ func (e *engine) nextStep(id itemID, planned map[itemID]bool) reconcile.Step {
 
 	// The step may be for another item that is in the way. Some steps involve a second item, Partner.
 	if step.Kind == reconcile.Wait || blocked(step.Item) || blocked(step.Partner) {
+		return reconcile.Step{Kind: reconcile.Wait}
+	}
+	if _, hasFailed := e.failureBelow(step); hasFailed {
 		return reconcile.Step{Kind: reconcile.Wait}
 	}
 	hasSuccessor := step.Kind == reconcile.Delete && step.Partner != 0 // so it cannot turn up elsewhere

@@ -41,6 +41,7 @@ type Virtual struct {
 	control      atomic.Pointer[controlServer]
 	offlinePaths atomic.Pointer[[]string]
 	listing      firstListing
+	failedReads  failedReads
 	access       atomic.Pointer[mountAccess]
 	locked       atomic.Pointer[map[localfs.Identity]func()] // the files that are read-only because of a lock, with their warnings
 }

@@ -98,6 +98,11 @@ func (e *engine) nextRound() time.Time {
 	}
 
 	unlessSeen(e.nextPass())
+	for _, id := range e.failedItems() {
+		f, _ := e.failureOf(id)
+		unlessSeen(f.until)
+		unlessSeen(e.failedMatches[id].until)
+	}
 	if e.canPlan() && e.needsOfflineSearch() {
 		next.set(latest(e.kept.nextSearch, e.roundStarted))
 	}

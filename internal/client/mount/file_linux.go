@@ -155,6 +155,9 @@ func (h *handle) readCache(ctx context.Context, v placeholder.Version, dest []by
 	ctx, stop := untilKilled(ctx)
 	defer stop()
 	err := h.node.cache.read(ctx, v, &h.ahead, dest, offset)
+	if ctx.Err() == nil {
+		h.node.virtual.NoteRead(h.node.path, offset, len(dest), err)
+	}
 	if err != nil && ctx.Err() == nil {
 		h.node.cache.warnf("%s is not in the cache, and cannot be downloaded: %v.", h.node.path(), err)
 		return unix.EIO

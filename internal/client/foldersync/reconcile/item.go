@@ -91,6 +91,7 @@ type Disk struct {
 	MovedOnto       ID     // the file whose name it has taken; that file counts as edited, and this one as deleted
 	IsSuccessor     bool   // another item may have been MovedOnto this one
 	Recreated       bool   // this file appeared while the client was stopped, and has not been synced yet
+	ViewOnly        bool   // it was made read-only because the user may only view it
 	Departure       Departure
 	// Ambiguous means that a new file may be this one under another name, but the file system cannot confirm it.
 	Ambiguous bool

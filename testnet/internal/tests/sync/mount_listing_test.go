@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path"
@@ -19,7 +20,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -33,7 +36,7 @@ import (
 // unlistedFiles is the outline of the drive with which each case of TestMountFirstListing starts.
 const unlistedFiles = "a=1 d/ d/b=2 d/c=3 d/e/ d/e/f=4 empty/ last/ last/z=5"
 
-// Each case gets a stopped mount with a new store. Listings of the folder "last" fail until the case calls Restore, so
+// Each case gets a stopped mount with a new store. The listing of the folder "last" has no end until the case calls Restore, so
 // the first listing cannot finish before that.
 func TestMountFirstListing(t *testing.T) {
 	t.Parallel()
@@ -58,15 +61,21 @@ func TestMountFirstListing(t *testing.T) {
 	}
 }
 
-// stallFirstListing makes listings of the folder "last" fail. With onPage, it also refuses batches, as the previous release
-// does, and gives listings one entry on each page. It then calls onPage for each request that it forwards.
+// stallFirstListing gives the folder "last" an endless series of empty pages. With onPage, it also refuses batches,
+// and gives listings one entry on each page. It then calls onPage for each request that it forwards.
 func (c *syncClient) stallFirstListing(onPage func(*http.Request)) {
-	lastID := c.entry("last").ID
+	last := c.entry("last")
+	lastID := last.ID
 	errStalled := errors.New("the listing is stalled")
 	c.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
 		isBatch := strings.HasSuffix(r.URL.Path, "/batch/lookup")
 		switch {
-		case path.Base(r.URL.Path) == lastID, isBatch && onPage != nil:
+		case path.Base(r.URL.Path) == lastID:
+			time.Sleep(20 * time.Millisecond) // or the client would use a whole processor
+			w := httptest.NewRecorder()
+			err := json.NewEncoder(w).Encode(api.Listing{Entry: last, Next: "!"})
+			return w.Result(), err
+		case isBatch && onPage != nil:
 			return nil, errStalled
 		case isBatch && !omitFromBatch(r, lastID):
 			return nil, errStalled
@@ -311,7 +320,9 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 
 	"folders are listed before they are created": func(t *testing.T, c *syncClient) {
 		c.apply("mkdir d/e/g; mkdir d/e/g/h; put d/e/g/h/i 6")
-		c.start().waitForMessage("Syncing is paused") // only "last" is left
+		c.start().waitFor("the deepest listing", func() bool {
+			return slices.ContainsFunc(c.status().Waiting, func(n foldersync.Note) bool { return n.Path == "Work/d/e/g/h/i" })
+		})
 		c.expectOutput("cat d/e/g/h/i", "6")
 		c.Disconnect()
 		c.restart()
@@ -351,6 +362,37 @@ var firstListingCases = map[string]func(t *testing.T, c *syncClient){
 		c.Restore()
 		c.expectOutput("ls last", "z")
 		c.syncsTo(unlistedFiles + " new/ new/g=6")
+	},
+
+	"one folder cannot be listed": func(t *testing.T, c *syncClient) {
+		c.failRequestsFor(c.entry("d").ID, http.StatusServiceUnavailable)
+		c.start().expectOutput("cat last/z; ls; echo 6 >last/new; rm a", "5 a d empty last")
+		_, err := os.ReadDir(c.dir + "/d")
+		c.expectErrno(err, unix.EIO)
+		c.expectErrno(unix.Rmdir(c.dir+"/d"), unix.EIO)
+		c.waitUntilNamed("Work/d")
+		const want = "d/ d/b=2 d/c=3 d/e/ d/e/f=4 empty/ last/ last/new=6 last/z=5"
+		c.waitUntil(func() string { return cmp.Diff(want, c.driveOutline()) })
+
+		c.Restore()
+		c.expectOutput("ls d", "b c e")
+		c.syncsTo(want)
+	},
+
+	"one file cannot be read": func(t *testing.T, c *syncClient) {
+		c.Restore()
+		c.start().waitInSync()
+		c.failRequestsFor(c.entry("a").ID, http.StatusForbidden)
+		_, err := os.ReadFile(c.dir + "/a")
+		c.expectErrno(err, unix.EIO)
+		c.expectOutput("cat d/b", "2")
+		c.waitForMessage(`"Work/a" could not be read: `)
+
+		c.Restore()
+		c.expectOutput("cat a", "1")
+		if notes := c.status().Unreadable; len(notes) > 0 {
+			t.Errorf("the status still has %v", notes)
+		}
 	},
 
 	"an unlisted folder fails while paused": func(t *testing.T, c *syncClient) {
