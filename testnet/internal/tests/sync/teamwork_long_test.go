@@ -4,6 +4,7 @@ package sync
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -55,7 +56,8 @@ func TestSavesSurviveMovesAndRestrictions(t *testing.T) {
 		streams++
 		r := rand.New(rand.NewPCG(seed, streams))
 		working.Go(func() {
-			for time.Now().Before(end) && !t.Failed() {
+			// A slow machine gets more time.
+			for !t.Failed() && (time.Now().Before(end) || w.lackingKind() != "" && time.Since(end) < time.Minute) {
 				work(r)
 				time.Sleep(time.Duration(r.Int64N(int64(maxPause))))
 			}
@@ -75,7 +77,9 @@ func TestSavesSurviveMovesAndRestrictions(t *testing.T) {
 	waitConverged(clients...)
 	w.check(clients)
 	t.Logf("seed %d: %v", seed, w.counts)
-	clustertest.Verify(t, t.Context(), cluster)
+	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Timeout)
+	defer cancel()
+	must.OK(t, cluster.VerifyLedgers(ctx))
 }
 
 var teamworkMembers = []string{"ann", "bob", "cat", "dan"} // the last one uses WebDAV
@@ -438,9 +442,19 @@ func (w *teamwork) check(clients []*syncClient) {
 			w.t.Errorf("a client believes that the server was restored:\n%s", c.logTail())
 		}
 	}
-	for _, kind := range []string{"saved on a disk", "new file over WebDAV", "move"} {
+	if kind := w.lackingKind(); kind != "" {
+		w.t.Errorf("no operation of the kind %q has succeeded", kind)
+	}
+}
+
+// lackingKind returns one of the main kinds of operation that has not succeeded yet, or "".
+func (w *teamwork) lackingKind() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, kind := range []string{"saved on a disk", "PUT", "DELETE and PUT", "save by renaming", "move"} {
 		if w.counts[kind] == 0 {
-			w.t.Errorf("no operation of the kind %q has succeeded", kind)
+			return kind
 		}
 	}
+	return ""
 }
