@@ -1151,6 +1151,8 @@ export type MailboxStatus = {
 export type MyShared = {
   /** the account's id */
   account: string
+  /** EditableFiles has the IDs of the files that the account may edit although it may only view their folder. */
+  editable_files?: string[]
   folders: MySharedFolder[]
   /** the account's quota in bytes; absent: unlimited */
   quota?: number
