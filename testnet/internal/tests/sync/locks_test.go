@@ -146,6 +146,23 @@ func TestChangesToALockedFileLoseNothing(t *testing.T) {
 	m.bob.waitForWritable("Team/d/b", false)
 }
 
+func TestRefusedRenameOfAFolderIsUndone(t *testing.T) {
+	m := startTeam(t)
+	const lockInfo = `<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>`
+	request := must.Value[*http.Request](t)(http.NewRequestWithContext(t.Context(), "LOCK", m.ann.drive.Site+"/dav/Team/d/b", strings.NewReader(lockInfo)))
+	request.Header.Set("Authorization", "Bearer "+m.ann.drive.Token)
+	must.OK(t, must.Value[*http.Response](t)(m.ann.drive.HTTP.Do(request)).Body.Close())
+	m.bob.waitForWritable("Team/d/b", false)
+
+	m.bob.sh("mv Team/d Team/e; echo 3 >Team/e/new")
+	m.bob.waitForMessage("someone else has locked it")
+	expectBoth(m.ann, m.bob, "Team/ Team/a=1 Team/d/ Team/d/b=2 Team/d/new=3")
+
+	must.OK(t, m.ann.drive.Unlock(t.Context(), m.ann.entry("Team/d/b").ID, api.LockRequest{}))
+	m.bob.sh("mv Team/d Team/e")
+	expectBoth(m.ann, m.bob, "Team/ Team/a=1 Team/e/ Team/e/b=2 Team/e/new=3")
+}
+
 func TestBrokenLockIsNotTakenAgain(t *testing.T) {
 	m := startTeam(t)
 	m.ann.openLikeWord("Team/~$a")
