@@ -208,24 +208,28 @@ func LockByToken(tx authz.Reader, account authz.AccountID, token string, now tim
 	return Lock{}, false
 }
 
-// LocksBelow returns the locks on a folder's descendants. It scans all locks in the ledger, so it needs a read-only
-// transaction.
-func LocksBelow(tx authz.Reader, folder Resource, now time.Time) (locks []Lock) {
-	for key, value := range tx.Scan(lockKeys, replication.PrefixEnd(lockKeys)) {
-		id := key[len(lockKeys):bytes.IndexAny(key, "/\x00")]
-		on := Resource{folder.Drive, authz.FileID(id)}
-		if !unexpired(value, now) {
-			continue
+// LocksBelow returns the locks on a folder's descendants. It scans all locks in the ledger. A failed read fails the transaction.
+func LocksBelow(tx authz.Reader, folder Resource, now time.Time) []Lock {
+	locks, _ := ReadAll(tx, func(tx authz.Reader) (locks []Lock, _ error) {
+		for key, value := range tx.Scan(lockKeys, replication.PrefixEnd(lockKeys)) {
+			id := key[len(lockKeys):bytes.IndexAny(key, "/\x00")]
+			on := Resource{folder.Drive, authz.FileID(id)}
+			isOtherDrives := !bytes.HasPrefix(key, on.lockPrefix()) // its built-in folder
+			if !unexpired(value, now) || isOtherDrives || !isBelow(tx, on, folder) {
+				continue
+			}
+			if l, valid := decodeLock(tx, on, value, now); valid {
+				locks = append(locks, l)
+			}
 		}
-		if !bytes.HasPrefix(key, on.lockPrefix()) { // a built-in folder of another drive
-			continue
-		}
-		if !slices.Contains(on.Ancestors(tx), folder) {
-			continue
-		}
-		if l, valid := decodeLock(tx, on, value, now); valid {
-			locks = append(locks, l)
-		}
-	}
+		return locks, nil
+	})
 	return locks
+}
+
+// isBelow reports whether a resource is inside a folder. It adds only one key to a transaction, however often it is called.
+func isBelow(tx authz.Reader, r, folder Resource) bool {
+	ConflictWithMoves(tx, folder.Drive)
+	ancestors, _ := ReadUnchecked(tx, func(tx authz.Reader) ([]Resource, error) { return r.Ancestors(tx), nil })
+	return slices.Contains(ancestors, folder)
 }

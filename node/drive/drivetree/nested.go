@@ -121,12 +121,9 @@ func HasNested(tx authz.Reader, drive authz.AccountID) bool {
 // NestedBelow returns the nested folders at any depth below a folder or a trash, parents first.
 func NestedBelow(tx authz.Reader, folder Resource) []authz.AccountID {
 	below := NestedIn(tx, folder.Drive)
-	if len(below) > 0 && folder.ID != SharedTop(folder.Drive) {
-		ConflictWithMoves(tx, folder.Drive)
-		below, _ = ReadUnchecked(tx, func(tx authz.Reader) ([]authz.AccountID, error) {
-			return slices.DeleteFunc(below, func(child authz.AccountID) bool {
-				return !slices.Contains(Resource{Drive: child, ID: SharedTop(child)}.Ancestors(tx), folder)
-			}), nil
+	if folder.ID != SharedTop(folder.Drive) {
+		below = slices.DeleteFunc(below, func(child authz.AccountID) bool {
+			return !isBelow(tx, Resource{Drive: child, ID: SharedTop(child)}, folder)
 		})
 	}
 	for i := 0; i < len(below); i++ {

@@ -288,12 +288,10 @@ func (o Orphan) checkTransfer(tx authz.Reader, t Transfer) error {
 	if t.From == t.To {
 		return nil
 	}
-	inner, err := ReadAll(tx, func(tx authz.Reader) ([]authz.AccountID, error) { return SharedWithin(tx, o.Entry), nil })
-	if err != nil || len(inner) == 0 {
-		return err
+	if len(SharedWithin(tx, o.Entry)) == 0 {
+		return nil
 	}
-
-	_, err = ReadAll(tx, func(tx authz.Reader) (any, error) { return nil, t.check(tx, o.Entry) })
+	err := t.check(tx, o.Entry)
 	if errors.Is(err, ErrCycle) || errors.Is(err, ErrNesting) || errors.Is(err, ErrNotYoursToNest) {
 		return ErrUnsuitable
 	}

@@ -23,7 +23,7 @@ func ReturnOrphan(
 		return returned, err
 	}
 
-	w := &transferer{tx: tx, budget: math.MaxInt}
+	w := &transferer{tx: tx, isFirst: true, budget: math.MaxInt}
 	if !returned.Folder {
 		t.Root().Enter(tx, returned, o.Name)
 	} else if err := w.enterFolder(t.Root(), returned, o.Name); err != nil {

@@ -88,7 +88,7 @@ func (o *observer) describeFolder(drive authz.AccountID, folder authz.FileID, pa
 				o.describeShared(nested, path)
 			}
 		case e.Folder:
-			o.tree[path+"/"] = true
+			o.tree[fmt.Sprintf("%s/ locks: %d", path, len(drivetree.LocksOn(o.tx, e.Resource(), o.now)))] = true
 			o.describeFolder(drive, e.ID, path)
 		default:
 			o.describeFile(e, path)

@@ -192,6 +192,9 @@ var webDAVOperations = slices.Concat(
 	atomically("WebDAV save", func(s *scene) int {
 		return s.dav(s.dan, http.MethodPut, "Team/Project/plan.txt", contentOf("webdav-saved"), "If-Match", s.davTag)
 	}),
+	atomically("WebDAV end of a save", func(s *scene) int {
+		return s.dav(s.dan, http.MethodPut, "Team/Project/report.txt", contentOf("report-2"))
+	}),
 	atomically("WebDAV folder", func(s *scene) int { return s.dav(s.dan, "MKCOL", "Team/Project/Inner/Scans", "") }),
 	atomically("WebDAV move", func(s *scene) int {
 		return s.dav(s.dan, "MOVE", "Team/Spare/spare.txt", "", "Destination", s.dan.Site+"/dav/Team/Project/moved.txt")
@@ -200,7 +203,8 @@ var webDAVOperations = slices.Concat(
 		return s.dav(s.dan, "COPY", "Team/Spare/spare.txt", "", "Destination", s.dan.Site+"/dav/Team/Project/copied.txt")
 	}),
 	atomically("WebDAV deletion", func(s *scene) int { return s.dav(s.dan, http.MethodDelete, "Team/Project/Inner", "") }),
-	atomically("WebDAV lock", func(s *scene) int { return s.dav(s.bob, "LOCK", "Team/Project/Inner/a.txt", davLock) }),
+	atomically("WebDAV lock", func(s *scene) int { return s.dav(s.dan, "LOCK", "Team/Project/Inner/a.txt", davLock) }),
+	atomically("WebDAV lock of a folder", func(s *scene) int { return s.dav(s.bob, "LOCK", "Team/Project", davLock) }),
 	atomically("WebDAV unlock", func(s *scene) int {
 		return s.dav(s.ann, "UNLOCK", "Private/Sub/notes.txt", "", "Lock-Token", s.davToken)
 	}),

@@ -27,6 +27,7 @@ import (
 //	    plan.txt       two versions and a live link; shared with Cat
 //	    Inner/a.txt    shared with Dan
 //	    Open/n.txt     nested, with Cat as a viewer
+//	    report.txt~    Dan has begun to save it over WebDAV
 //	    old.txt, Old/  in the trash
 //	  Other/memo.txt   locked by Ann
 //	  Spare/spare.txt
@@ -57,7 +58,7 @@ type scene struct {
 // contentNames lists all contents. Each has a size of its own, which identifies it in any drive.
 var contentNames = strings.Fields(`plan-1 plan-2 a n old in-old memo spare pay draft-1 draft-2 notes own
 	uploaded uploaded-nested uploaded-private uploaded-own saved saved-by-member batch resumable bid webdav-new webdav-saved
-	replaced-by-operator`)
+	replaced-by-operator report-1 report-2`)
 
 func contentOf(name string) string {
 	for i, known := range contentNames {
@@ -76,9 +77,9 @@ func nameOfContent(size int64) string {
 }
 
 func newScene(t *testing.T, prepare ...func(*scene)) *scene {
-	var offset clockOffset
+	clock := &stoppedClock{start: time.Now()}
 	c := nodetest.Config(t)
-	c.TestHooks.Clock = offset.now
+	c.TestHooks.Clock = clock.now
 	c.Logger = slog.New(slog.DiscardHandler) // background jobs fail throughout
 	n := nodetest.InitAndStart(t, c)
 	s := &scene{t: t, node: n, director: &director{}, used: map[string]bool{}}
@@ -87,7 +88,7 @@ func newScene(t *testing.T, prepare ...func(*scene)) *scene {
 	s.cat = nodetest.NewEmployee(t, n, "cat")
 	s.dan = nodetest.NewEmployee(t, n, "dan")
 	must.OK(t, n.Admin().CreateGroup(t.Context(), api.GroupRequest{Name: "staff", Add: []string{s.dan.Address}}))
-	s.furnish(&offset)
+	s.furnish(clock)
 	for _, change := range prepare {
 		change(s)
 	}
@@ -104,7 +105,7 @@ func newScene(t *testing.T, prepare ...func(*scene)) *scene {
 	return s
 }
 
-func (s *scene) furnish(clock *clockOffset) {
+func (s *scene) furnish(clock *stoppedClock) {
 	ann, ctx := s.ann, s.t.Context()
 	folder := func(in, name string) string { return ann.Apply(api.DriveStep{Make: name, In: in}).ID }
 	file := func(in, name, content string) api.DriveEntry { return ann.Save(in, name, contentOf(content)) }
@@ -148,9 +149,9 @@ func (s *scene) furnish(clock *clockOffset) {
 	s.request = link(s.project, api.Terms{FileRequest: true})
 	link(s.project, api.Terms{})
 
-	clock.Add(int64(time.Minute))
+	clock.advance(time.Minute)
 	s.earlier = clock.now()
-	clock.Add(int64(time.Minute))
+	clock.advance(time.Minute)
 	s.plan = file(s.project, "plan.txt", "plan-2")
 	ann.ShareFile(s.plan.ID, s.cat, "write")
 	ann.Apply(api.DriveStep{Delete: s.old.ID})
@@ -159,6 +160,9 @@ func (s *scene) furnish(clock *clockOffset) {
 	webDAV := nodetest.DAVClient{Client: ann.Client, T: s.t, Address: ann.Address}
 	s.davToken = webDAV.Lock(http.StatusOK, "Private/Sub/notes.txt", "exclusive")
 	s.davTag = webDAV.Do(http.StatusOK, "HEAD Team/Project/plan.txt").Get("ETag")
+	editor := nodetest.DAVClient{Client: s.dan.Client, T: s.t, Address: s.dan.Address}
+	editor.Do(http.StatusCreated, "PUT Team/Project/report.txt\n\n%s", contentOf("report-1"))
+	editor.Do(http.StatusCreated, "MOVE Team/Project/report.txt\nDestination: /dav/Team/Project/report.txt~")
 	for _, user := range s.users() { // the first listing creates a user's entries for nested folders
 		nodetest.ListNames(s.t, user.Client, "")
 	}
@@ -286,7 +290,12 @@ func (s *scene) admin(name string, err error) int {
 	return api.HTTPStatus(err)
 }
 
-// A clockOffset is the time by which a node's clock is ahead, in nanoseconds.
-type clockOffset struct{ atomic.Int64 }
+// A stoppedClock moves only when the test advances it, so that nothing expires however slowly the test runs.
+type stoppedClock struct {
+	start   time.Time
+	elapsed atomic.Int64
+}
 
-func (c *clockOffset) now() time.Time { return time.Now().Add(time.Duration(c.Load())) }
+func (c *stoppedClock) now() time.Time { return c.start.Add(time.Duration(c.elapsed.Load())) }
+
+func (c *stoppedClock) advance(d time.Duration) { c.elapsed.Add(int64(d)) }

@@ -84,30 +84,26 @@ func lockRootHref(res resource, l drivetree.Lock) string {
 	return res.loc.up(l.Up).href(res.Folder || l.Up > 0)
 }
 
-// locksBelow returns the locks inside a folder that is about to be moved or deleted. They are read in advance, because
-// a write transaction cannot scan that many keys. Whether another user's lock on a file stops a move is left to the drive.
-func (r *request) locksBelow(loc location, isMove bool) (locks []drivetree.Lock, err error) {
-	err = r.Folders.View(r.ctx, r.caller, func(tx *folders.Tx) error {
-		res, err := find(tx, loc)
-		if res.Folder && !res.Shared {
-			locks = slices.DeleteFunc(drivetree.LocksBelow(tx, res.Resource, tx.Now), func(l drivetree.Lock) bool {
-				return isMove && l.Account != r.caller.Account && len(drivetree.FileLocks(tx, l.On, tx.Now)) > 0
-			})
-		}
-		return err
+// locksInside returns the locks inside a folder that is about to be moved or deleted. Whether another user's lock on a file stops
+// a move is left to the drive.
+func (r *request) locksInside(tx *folders.Tx, res resource, isMove bool) []drivetree.Lock {
+	if !res.Folder {
+		return nil
+	}
+	return slices.DeleteFunc(drivetree.LocksBelow(tx, res.Resource, tx.Now), func(l drivetree.Lock) bool {
+		return isMove && l.Account != r.caller.Account && len(drivetree.FileLocks(tx, l.On, tx.Now)) > 0
 	})
-	return locks, err
 }
 
 // releaseLocks checks and removes the locks of a resource that is being moved or deleted. Locks do not move with a
 // resource (RFC 4918, section 7.6).
-func (r *request) releaseLocks(tx *folders.Tx, res resource, below []drivetree.Lock) error {
+func (r *request) releaseLocks(tx *folders.Tx, res resource, isMove bool) error {
 	// A member moves only their own entry for a shared folder, so the locks inside it stay.
 	if err := r.checkLocks(tx, res, parentLocks(tx, res)); err != nil || res.Shared {
 		return err
 	}
 	// A resource can have several shared locks. Holding one of them is enough to remove them all.
-	for _, l := range slices.Concat(drivetree.LocksOn(tx, res.Resource, tx.Now), below) {
+	for _, l := range slices.Concat(drivetree.LocksOn(tx, res.Resource, tx.Now), r.locksInside(tx, res, isMove)) {
 		if err := r.checkLocks(tx, res, drivetree.LocksOn(tx, l.On, tx.Now)); err != nil {
 			return err
 		}
@@ -157,11 +153,6 @@ func (r *request) lock() error {
 	status, err := guard.acquireOrCreate()
 	if err != nil {
 		return err
-	}
-	if guard.lock.Deep && guard.res.Folder {
-		if err := guard.checkBelow(); err != nil {
-			return err
-		}
 	}
 
 	r.w.Header().Set("Lock-Token", "<"+guard.lock.Token+">")
@@ -234,7 +225,11 @@ func (g *lockGuard) acquire(tx *folders.Tx, res resource) error {
 	g.lock.CID = res.CID
 	g.lock.Since = tx.Now
 	g.lock.Until = tx.Now.Add(g.lockTimeout())
-	if err := g.checkNoConflict(tx, drivetree.LocksOver(tx, res.Resource, tx.Now)); err != nil {
+	others := drivetree.LocksOver(tx, res.Resource, tx.Now)
+	if g.lock.Deep && res.Folder {
+		others = append(others, drivetree.LocksBelow(tx, res.Resource, tx.Now)...)
+	}
+	if err := g.checkNoConflict(tx, others); err != nil {
 		return err
 	}
 	return drivetree.PutLock(tx, g.lock, tx.Now)
@@ -247,25 +242,6 @@ func (g *lockGuard) checkNoConflict(tx *folders.Tx, others []drivetree.Lock) err
 		}
 	}
 	return nil
-}
-
-// checkBelow removes a new deep lock again if it conflicts with a lock inside the folder. It runs after the commit, so
-// a concurrent lock is either found here or rejected because of the new one.
-func (g *lockGuard) checkBelow() error {
-	err := g.Folders.View(g.ctx, g.caller, func(tx *folders.Tx) error {
-		return g.checkNoConflict(tx, drivetree.LocksBelow(tx, g.lock.On, tx.Now))
-	})
-	if err == nil {
-		return nil
-	}
-	unlockErr := g.Folders.Update(g.ctx, g.caller, func(tx *folders.Tx) error {
-		drivetree.Unlock(tx, g.lock, tx.Now)
-		return nil
-	})
-	if unlockErr != nil {
-		return unlockErr
-	}
-	return err
 }
 
 // Before checks that the file still does not exist, and returns where to create it.

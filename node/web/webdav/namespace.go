@@ -52,12 +52,8 @@ func (r *request) createFolder(tx *folders.Tx, res resource) (folders.Item, erro
 
 // delete handles DELETE by moving the resource to the trash.
 func (r *request) delete() error {
-	locksInside, err := r.locksBelow(r.loc, false /* isMove */)
-	if err != nil {
-		return err
-	}
 	var removed removal
-	err = r.update(func(tx *folders.Tx, res resource) (err error) {
+	err := r.update(func(tx *folders.Tx, res resource) (err error) {
 		if depth, _ := r.depth(); res.Folder && depth != infinity {
 			return httpError(http.StatusBadRequest, "deleting a folder requires Depth: infinity")
 		}
@@ -71,7 +67,7 @@ func (r *request) delete() error {
 		if err := r.noteDeparture(tx, res, true /* isDeleted */); err != nil {
 			return err
 		}
-		return r.trash(tx, res, locksInside)
+		return r.trash(tx, res)
 	})
 	if err == nil {
 		r.noteRemoval(removed)
@@ -79,11 +75,11 @@ func (r *request) delete() error {
 	return r.writeStatus(http.StatusNoContent, err)
 }
 
-func (r *request) trash(tx *folders.Tx, res resource, locksInside []drivetree.Lock) error {
+func (r *request) trash(tx *folders.Tx, res resource) error {
 	if _, err := res.parent(); err != nil { // the root cannot be deleted
 		return err
 	}
-	if err := r.releaseLocks(tx, res, locksInside); err != nil {
+	if err := r.releaseLocks(tx, res, false /* isMove */); err != nil {
 		return err
 	}
 	_, err := tx.Step(api.DriveStep{Delete: res.ID})
@@ -93,9 +89,8 @@ func (r *request) trash(tx *folders.Tx, res resource, locksInside []drivetree.Lo
 // A transfer is one COPY or MOVE.
 type transfer struct {
 	*request
-	destLocation               location
-	move, deep, mayOverwrite   bool
-	locksInSource, locksInDest []drivetree.Lock
+	destLocation             location
+	move, deep, mayOverwrite bool
 
 	previousDest resource         // the destination before the request
 	folderCopy   *api.CopyRequest // set if a folder must be copied in further transactions
@@ -190,16 +185,6 @@ func (r *request) newTransfer() (t *transfer, err error) {
 	}
 
 	t.destLocation, err = r.destination()
-	if err != nil {
-		return t, err
-	}
-	t.locksInDest, err = r.locksBelow(t.destLocation, false /* isMove */)
-	if err != nil {
-		return t, err
-	}
-	if t.move {
-		t.locksInSource, err = r.locksBelow(r.loc, true /* isMove */)
-	}
 	return t, err
 }
 
@@ -242,7 +227,7 @@ func (t *transfer) runFirstTransaction(tx *folders.Tx, source resource) error {
 	case dest.exists && !dest.Folder && !source.Folder && !keepsIdentity:
 		return t.replaceFile(tx, source, dest)
 	case dest.exists:
-		err = t.trash(tx, dest, t.locksInDest)
+		err = t.trash(tx, dest)
 	default:
 		err = t.checkLocks(tx, dest, parentLocks(tx, dest))
 	}
@@ -268,7 +253,7 @@ func (t *transfer) leaveSource(tx *folders.Tx, source resource) (err error) {
 			return err
 		}
 	}
-	return t.releaseLocks(tx, source, t.locksInSource)
+	return t.releaseLocks(tx, source, true /* isMove */)
 }
 
 // check rejects a transfer that is not allowed. A user may move a shared folder even without write access, because that
