@@ -390,7 +390,7 @@ func (b *Backups) applyAbandonedJournal(ctx context.Context) error {
 		return err
 	}
 	defer f.Close()
-	result, err := b.Journal.CompareRollback(ctx, io.NewSectionReader(f, 0, math.MaxInt64))
+	result, err := b.Journal.CompareRollback(ctx, io.NewSectionReader(f, 0, math.MaxInt64), b.hasContinuousJournal())
 	if err != nil {
 		return fmt.Errorf("repeat the revocations after a rollback: %w", err)
 	}

@@ -73,3 +73,38 @@ func TestDeclaredRollbackWithoutAContinuousJournalClosesTheCluster(t *testing.T)
 		})
 	}
 }
+
+// A manual backup reveals the rollback, but not what was revoked after that backup.
+func TestRollbackThatOnlyAManualBackupRevealsClosesTheCluster(t *testing.T) {
+	t.Parallel()
+	for _, remedy := range []string{"export", "lost"} {
+		t.Run(remedy, func(t *testing.T) {
+			t.Parallel()
+			f := newRollbackFixture(t)
+			early, late, open := f.link("early"), f.link("late"), f.link("open")
+			f.Backup()
+			snapshot := f.Snapshot()
+			f.revoke(early)
+			f.AddGeneration()
+			f.revoke(late)
+			var exported bytes.Buffer
+			must.OK(t, f.Node.Admin().Revocations(t.Context(), &exported))
+
+			f.rollBack(snapshot)
+			f.wantServed(false, early, late, open)
+			must.OK(t, f.Node.Admin().DeclareRollback(t.Context()))
+			f.Restart(func() {})
+			f.wantServed(false, early, late, open)
+			wantFinding(t, f.Node, "rollback", api.Failure+": the cluster was rolled back to a snapshot, and its manual backup")
+
+			if remedy == "export" {
+				compareWith(t, f.Node, exported.Bytes())
+			} else {
+				openAsLost(t, f.Node)
+			}
+			f.wantServed(false, early)
+			f.wantServed(remedy == "lost", late)
+			f.wantServed(true, open)
+		})
+	}
+}

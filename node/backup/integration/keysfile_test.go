@@ -107,7 +107,7 @@ func TestRotationAfterARollbackAsksForAnExport(t *testing.T) {
 	f.keys()
 	f.link("plan")
 	f.AddGeneration()
-	f.rollBack(snapshot)
+	f.rollBackAndOpen(snapshot)
 	f.AddGeneration()
 
 	f.rotateKeys()

@@ -42,7 +42,7 @@ func TestRestoredDriveLosesNothingByAgeFor30Days(t *testing.T) {
 	restoreBackup := func(f rollbackFixture, _ vfs.FS) { f.Node = f.RestoreWith(restore.Options{JournalFromBackup: true}) }
 	for name, goBack := range map[string]func(rollbackFixture, vfs.FS){
 		"restore":  restoreBackup,
-		"rollback": rollbackFixture.rollBack,
+		"rollback": rollbackFixture.rollBackAndOpen,
 		"restore, clock ahead": func(f rollbackFixture, _ vfs.FS) {
 			f.WithClockError(10*clockYear, func() { restoreBackup(f, nil) })
 		},

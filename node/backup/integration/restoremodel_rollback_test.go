@@ -25,7 +25,7 @@ func TestRestoreModelWithRollbacks(t *testing.T) {
 			t.Parallel()
 			m := newModel(t, slices.Concat(modelOperations, directoryOperations, mergeOperations), seed)
 			m.BackupFS = m.Node.Config.TestHooks.FS
-			if seed%4 != 2 { // otherwise the journal file reveals the rollback
+			if seed%2 == 0 { // otherwise the journal file reveals the rollback
 				m.Node.Config.Backup.Journal = ""
 			}
 			m.play(20+m.random.IntN(40), buildPhaseWeight)
@@ -59,7 +59,8 @@ func (m *model) checkRollback(keep bool) {
 	snapshot := m.takeSnapshot()
 	m.play(20+m.random.IntN(40), changePhaseWeight)
 	end := m.settle()
-	if m.Node.Config.Backup.Journal == "" {
+	isManual := m.Node.Config.Backup.Journal == ""
+	if isManual {
 		m.AddGeneration()
 	} else {
 		m.Journals()
@@ -68,8 +69,11 @@ func (m *model) checkRollback(keep bool) {
 	m.history = append(m.history, "=== ROLLBACK ===")
 	m.RollBack(snapshot)
 	awaitRollback(m.T, m.Node)
-	v := m.judge("rollback", m.Node, m.atBackup, end).checkInvariant()
-	v.checkKeepsEverything()
+	nodetest.WantEqual(m.T, "the cluster waits for the operator", m.Node.Links.AreClosed(), isManual)
+	v := verdict{model: m, scenario: "rollback", node: m.Node, old: m.atBackup, later: end}
+	if !isManual {
+		v.after("opened by itself").checkInvariant().checkKeepsEverything()
+	}
 
 	m.decideOnDeleted(keep)
 	if keep {
@@ -84,10 +88,10 @@ func (m *model) checkRollback(keep bool) {
 	m.atBackup = nil
 }
 
-// decideOnDeleted keeps or deletes the data that a rollback has brought back, if there is any.
+// decideOnDeleted keeps or deletes the data that a rollback has brought back, if there is any, and opens the cluster.
 func (m *model) decideOnDeleted(keep bool) {
 	switch rollback := nodetest.ReadLedger(m.T, m.Node, links.LoadRestored).Rollback; {
-	case rollback.Deletions == 0:
+	case rollback.Deletions == 0 && !m.Node.Links.AreClosed():
 	case keep:
 		must.Value[api.OpenResult](m.T)(m.Node.Admin().OpenLinks(m.T.Context(), api.OpenRequest{Lost: true}, nil))
 	default:

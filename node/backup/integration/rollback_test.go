@@ -163,17 +163,24 @@ func (f rollbackFixture) rollBack(snapshot vfs.FS) {
 	awaitRollback(f.T, f.Node)
 }
 
+// rollBackAndOpen is for a cluster with only manual backups, which stays closed until the operator opens it.
+func (f rollbackFixture) rollBackAndOpen(snapshot vfs.FS) {
+	f.T.Helper()
+	f.rollBack(snapshot)
+	openAsLost(f.T, f.Node)
+}
+
 func TestAbandonedGenerationIsKeptFor30Days(t *testing.T) {
 	t.Parallel()
 	for name, abandon := range map[string]func(rollbackFixture, vfs.FS){
-		"rollback": rollbackFixture.rollBack,
+		"rollback": rollbackFixture.rollBackAndOpen,
 		"rollback, journal lost": func(f rollbackFixture, snapshot vfs.FS) {
 			must.OK(f.T, f.BackupFS.RemoveAll("/backup/journal"))
-			f.rollBack(snapshot)
+			f.rollBackAndOpen(snapshot)
 		},
 		"rollback, clock behind": func(f rollbackFixture, snapshot vfs.FS) {
 			f.Advance(-time.Hour)
-			f.rollBack(snapshot)
+			f.rollBackAndOpen(snapshot)
 		},
 		"restore": func(f rollbackFixture, _ vfs.FS) {
 			f.Node = f.RestoreWith(restore.Options{JournalFromBackup: true})
@@ -243,6 +250,7 @@ func TestRollbackWithoutRestart(t *testing.T) {
 
 	f.Node = resumed
 	must.OK(t, f.Node.Admin().DeclareRollback(t.Context()))
+	openAsLost(t, f.Node)
 	f.wantServed(false, link)
 	f.wantFinding(api.Warning)
 }
@@ -256,7 +264,7 @@ func TestRollbackEndsAllLogins(t *testing.T) {
 	snapshot := f.Snapshot()
 	nodetest.WriteLedger(t, f.Node, func(tx *replication.Tx) error { return authz.RevokeLogIn(tx, stolen.Account, stolen.LogIn) })
 	f.AddGeneration()
-	f.rollBack(snapshot)
+	f.rollBackAndOpen(snapshot)
 	f.wantLoggedOut(stolen)
 	f.wantLoggedOut(other)
 	if _, err := f.Node.Directory.Authenticate(t.Context(), scimToken); err == nil {
@@ -371,7 +379,7 @@ func TestRollbackWithSeveralTargets(t *testing.T) {
 	f.revoke(second)
 	must.OK(t, f.backUpTo("/newer"))
 
-	f.rollBack(snapshot)
+	f.rollBackAndOpen(snapshot)
 	f.wantServed(false, first)
 	start := nodetest.ReadLedger(t, f.Node, links.Restored)
 	must.OK(t, f.backUpTo("/older"))
@@ -379,6 +387,7 @@ func TestRollbackWithSeveralTargets(t *testing.T) {
 		t.Error("an older journal was applied after a newer one")
 	}
 	must.OK(t, f.backUpTo("/newer"))
+	openAsLost(t, f.Node)
 	f.wantServed(false, first, second)
 }
 
@@ -391,7 +400,7 @@ func TestCopyOfTheClusterIsNoRollback(t *testing.T) {
 	older := f.Snapshot()
 	f.AddGeneration()
 	original := f.Snapshot()
-	f.rollBack(older)
+	f.rollBackAndOpen(older)
 	f.revoke(link)
 	f.AddGeneration()
 
@@ -401,6 +410,7 @@ func TestCopyOfTheClusterIsNoRollback(t *testing.T) {
 	}
 	f.wantServed(true, link)
 	must.OK(t, f.Node.Admin().DeclareRollback(t.Context()))
+	openAsLost(t, f.Node)
 	f.wantServed(false, link)
 	f.AddGeneration()
 }
@@ -469,6 +479,8 @@ func TestNothingIsServedWhileASlowTargetIsCompared(t *testing.T) {
 	f.RollBack(snapshot)
 	f.wantServed(false, revoked)
 	release()
+	awaitRollback(t, f.Node)
+	openAsLost(t, f.Node)
 	nodetest.Eventually(t, "links to work", func() bool { return serves(t, f.Node, open) })
 	f.wantServed(false, revoked)
 	f.wantLevel("rollback detection", "")
@@ -582,12 +594,13 @@ func TestRollbackKeepsADeletedFileOfAMergedAccount(t *testing.T) {
 func TestOnlyDeletedFilesWaitForTheOperator(t *testing.T) {
 	t.Parallel()
 	f := newRollbackFixture(t)
+	f.Node.Config.Backup.Journal = f.JournalFile
 	link := f.link("plan")
 	deleted := f.ann().Save(f.ann().Apply(api.DriveStep{Make: "Drafts"}).ID, "deleted", "1")
 	f.Backup()
 	snapshot := f.Snapshot()
 	f.ann().DeleteAndPurge(deleted.ID)
-	f.AddGeneration()
+	f.Journals()
 	f.rollBack(snapshot)
 	f.wantServed(true, link)
 	f.wantFinding(api.Failure)
@@ -615,7 +628,7 @@ func TestUndoneKeyRotationFailsCheck(t *testing.T) {
 	must.Value[api.KeysRotated](t)(f.Node.Admin().RotateKeys(t.Context()))
 	abandoned, abandonedKeys := f.AddGeneration(), f.keys()
 
-	f.rollBack(snapshot)
+	f.rollBackAndOpen(snapshot)
 	f.wantLevel("rollback keys", api.Failure)
 	beforeRotation := f.AddGeneration()
 	wantRestorable(abandoned, restore.Options{JournalFromBackup: true, Keys: abandonedKeys})
@@ -666,6 +679,9 @@ func TestOriginalTakesTargetBackFromTrialCopy(t *testing.T) {
 		original := f.Node
 		f.Node = nodetest.Start(t, c)
 		f.AddGeneration()
+		if copyIsOutdated {
+			openAsLost(t, f.Node)
+		}
 		f.revoke(link)
 		f.ann().DeleteAndPurge(plan.ID)
 		f.AddGeneration()
@@ -722,7 +738,7 @@ func TestUndoneNodeRemovalFailsCheck(t *testing.T) {
 	remove()
 	f.AddGeneration()
 
-	f.rollBack(snapshot)
+	f.rollBackAndOpen(snapshot)
 	f.wantLevel("rollback nodes", api.Failure)
 	remove()
 	f.wantLevel("rollback nodes", "")

@@ -80,6 +80,9 @@ func TestRemedyBringsBackTheLinksAndRepeatsNewRevocations(t *testing.T) {
 			later := sendWithMessageID(f.ann(), "later")
 			save()
 			f.rollBack(snapshot)
+			if target == "manual" {
+				openAsLost(t, f.Node)
+			}
 
 			wantLinkPage(t, f.Node, restoringPage, later)
 			nodetest.WantEqual(t, "lost messages", lostMessageIDs(t, f.Node, f.owner), "")
@@ -102,6 +105,19 @@ func TestRemedyBringsBackTheLinksAndRepeatsNewRevocations(t *testing.T) {
 			f.wantFinding("")
 		})
 	}
+}
+
+func TestRemedyWorksWhileTheClusterIsClosed(t *testing.T) {
+	t.Parallel()
+	f := newRollbackFixture(t)
+	f.Backup()
+	snapshot := f.Snapshot()
+	later := sendWithMessageID(f.ann(), "later")
+	f.AddGeneration()
+	f.rollBack(snapshot)
+
+	f.followRemedy(f.keys())
+	nodetest.WantEqual(t, "the link", contentAt(t, f.Node, later), "later")
 }
 
 func TestRollbackThatLostOnlyAnUploadIsDetected(t *testing.T) {

@@ -125,10 +125,10 @@ func (j *Journal) checkClosuresAreObeyed() error {
 	})
 }
 
-// CompareRollback ends all logins, compares the ledger with the abandoned history, and opens the cluster unless that history's
-// journal is damaged. The purpose of the rollback may have been to undo deletions, so deleted data is only closed. If it fails,
-// call it again.
-func (j *Journal) CompareRollback(ctx context.Context, journal io.Reader) (result api.OpenResult, err error) {
+// CompareRollback ends all logins, and compares the ledger with the abandoned history. It opens the cluster only if that history's
+// journal is intact and was written continuously, because any other lacks the last revocations. The purpose of the rollback may have
+// been to undo deletions, so deleted data is only closed. If it fails, call it again.
+func (j *Journal) CompareRollback(ctx context.Context, journal io.Reader, isContinuous bool) (result api.OpenResult, err error) {
 	j.comparing.Lock()
 	defer j.comparing.Unlock()
 	c := j.Cluster
@@ -156,7 +156,7 @@ func (j *Journal) CompareRollback(ctx context.Context, journal io.Reader) (resul
 		c.Log.WarnContext(ctx, "cannot use the revocation journal from before the rollback", "err", err)
 	}
 
-	if !isDamaged && j.checkClosuresAreObeyed() == nil {
+	if isContinuous && !isDamaged && j.checkClosuresAreObeyed() == nil {
 		var digest []byte
 		if !wasUsed {
 			digest = records.ViewOr(c.Ledger, nil, digestOf) // without it, undoing the rollback closes more

@@ -66,6 +66,14 @@ func (s State) detectedRollback() []api.Finding {
 		return closed("has no revocation journal", open+` with an export, or "valise links open --revocations-lost"`)
 	case isClosed && r.Damaged:
 		return closed("the revocation journal is damaged", open+" to accept its readable part, or pass another copy of the journal")
+	case isClosed && r.Compared:
+		const openAnyway = `"valise links open --revocations-lost"`
+		fix := "run " + openAnyway + ", and repeat the later revocations at once"
+		if r.Deletions > 0 {
+			fix = open + " to delete the data that came back, or " + openAnyway + " to return it to its owners. " +
+				"Then repeat the later revocations at once"
+		}
+		return closed("its manual backup lacks the revocations after "+r.Until.UTC().Format(time.RFC3339), s.rollbackRemedy(fix))
 	case isClosed:
 		return closed("the comparison with its revocation journal is not finished", open)
 	case r.Deletions > 0:
@@ -92,7 +100,7 @@ func (s State) rollbackRemedy(otherwise string) string {
 	}
 	target := shelltext.Argument(saved.Target)
 	var first string
-	if saved.IsManual { // its journal lacks the revocations since the rollback
+	if saved.IsManual && !s.Restored.AwaitsJournal() { // its journal lacks the revocations since the rollback
 		first = fmt.Sprintf(`run "valise backup %s", `, target)
 	}
 	return fmt.Sprintf(`to get back the links and files as of %s, %sstop this node, run "valise backup restore --from %s --at %d `+

@@ -65,6 +65,10 @@ func TestOnlyRollbackOfAllNodesForksTheBackup(t *testing.T) {
 
 	restart(true, 0, 1, 2)
 	backUp(1, true)
+	must.OK(t, cluster.Wait(ctx, "the operator to open the links", func() (bool, error) { // which a manual backup leaves closed
+		_, err := cluster.Node(1).Admin().OpenLinks(ctx, api.OpenRequest{Lost: true}, nil)
+		return err == nil, nil
+	}))
 	must.OK(t, cluster.Wait(ctx, "the revocation", func() (bool, error) {
 		response, _, err := cluster.Fetch(ctx, 0, link, nil)
 		return err == nil && response.StatusCode == http.StatusForbidden, nil
