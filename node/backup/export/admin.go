@@ -80,7 +80,11 @@ func (a Admin) Export(
 		return result, records.WithHint(err)
 	}
 
-	job := &Export{Links: a.Service.Links, Target: target, Progress: progress}
+	allClosed, err := a.Service.Links.ReadClosed()
+	if err != nil {
+		return result, err
+	}
+	job := &Export{Links: a.Service.Links, Target: target, Progress: progress, AllClosed: allClosed}
 	result, err = job.Run(ctx, authz.AccountID(event.Account))
 	if err == nil {
 		err = target.Sync()

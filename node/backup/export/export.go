@@ -7,6 +7,7 @@
 //	versions/PATH/NUMBER/   older versions
 //	deleted/TIME ID/        one entry of the trash, with its own files/ and versions/
 //	messages/               original messages
+//	closed/                 whatever a restore has closed, with its own files/, versions/, deleted/ and messages/
 //	index.csv               the path of each CID
 //	authors.csv             the author and the modification time of each version
 //	members.csv             the members of each shared folder and shared file
@@ -15,7 +16,8 @@
 //	link-notes.json         the notes on the pages of the user's links
 //	lost-links.json         the messages whose links a recent restore has lost
 //
-// A shared folder inside another has no directory of its own. It is at its place in files/.
+// A shared folder inside another has no directory of its own. It is at its place in files/. members.csv gives nobody
+// anything in closed/.
 //
 // An export of one account includes the shared folders that inherited its legal hold or received its files in an offboarding.
 //
@@ -73,6 +75,8 @@ type Export struct {
 	Progress func(api.BackupProgress)
 	// Sample means that the node has all manifests but only some content, because it comes from a trial restore.
 	Sample bool
+	// AllClosed means that the cluster is waiting for its revocation journal.
+	AllClosed bool
 
 	smallWrites chan func() error
 	authorNames map[authz.AccountID]string // a cache
@@ -91,6 +95,22 @@ type driveDir struct {
 
 	// trashDir is the directory, below path, of the entry of the trash that is being exported; "" for live files.
 	trashDir string
+	// isClosed means that a restore has closed the item that is being exported, or a folder around it.
+	isClosed bool
+}
+
+// pathIn returns the path, below d.path, that the current item has in "files", "versions" or "messages".
+func (d driveDir) pathIn(part string, elements ...string) string {
+	name := path.Join(d.trashDir, part, path.Join(elements...))
+	if d.isClosed {
+		return path.Join("closed", name)
+	}
+	return name
+}
+
+// isClosed reports whether a restore has closed a file or folder to anyone.
+func (e *Export) isClosed(tx authz.Reader, r drivetree.Resource) bool {
+	return e.AllClosed || drivetree.IsClosedBelow(tx, r, "")
 }
 
 // Run exports one account or shared folder, or all of them if only is empty. Unreadable files are skipped and listed in
@@ -152,9 +172,10 @@ func (e *Export) view(fn func(*replication.Tx) error) error {
 func (e *Export) driveDirs(only authz.AccountID) (dirs []driveDir, err error) {
 	var selected []authz.AccountID
 	isSelected := func(id authz.AccountID) bool { return only == "" || slices.Contains(selected, id) }
-	add := func(kind, name string, id authz.AccountID) {
+	add := func(tx authz.Reader, kind, name string, id authz.AccountID) {
 		if isSelected(id) {
-			dirs = append(dirs, driveDir{drive: id, path: path.Join(kind, driveDirName(name, id))})
+			isClosed := e.isClosed(tx, drivetree.Resource{Drive: id, ID: drivetree.SharedTop(id)})
+			dirs = append(dirs, driveDir{drive: id, path: path.Join(kind, driveDirName(name, id)), isClosed: isClosed})
 		}
 	}
 
@@ -170,7 +191,7 @@ func (e *Export) driveDirs(only authz.AccountID) (dirs []driveDir, err error) {
 				return err
 			}
 			if account.Status != authz.Gone {
-				add("accounts", lastAddress(tx, account), account.ID)
+				add(tx, "accounts", lastAddress(tx, account), account.ID)
 			}
 		}
 
@@ -180,7 +201,7 @@ func (e *Export) driveDirs(only authz.AccountID) (dirs []driveDir, err error) {
 			}
 			isInExportedFolder := slices.ContainsFunc(drivetree.Enclosing(tx, s.Drive)[1:], isSelected)
 			if !isInExportedFolder {
-				add("shared", s.Name, s.Drive)
+				add(tx, "shared", s.Name, s.Drive)
 			}
 		}
 		return nil
@@ -244,7 +265,7 @@ func (e *Export) exportContents(ctx context.Context, dir driveDir) error {
 	top := drivetree.Top
 	if strings.HasPrefix(dir.path, "shared/") {
 		top = drivetree.SharedTop(dir.drive)
-		if err := e.listFolderMembers(dir.drive, "files"); err != nil {
+		if err := e.listFolderMembers(dir, ""); err != nil {
 			return err
 		}
 	}
@@ -265,7 +286,7 @@ func (e *Export) exportContents(ctx context.Context, dir driveDir) error {
 // exportTrash exports the deleted files of a drive. Each entry of the trash gets its own directory, because
 // several may have had the same path. topPath is the path of a nested folder.
 func (e *Export) exportTrash(ctx context.Context, dir driveDir, topPath string) error {
-	return e.eachEntry(dir, drivetree.Trash, func(entry drivetree.Entry) error {
+	return e.eachEntry(dir, drivetree.Trash, func(dir driveDir, entry drivetree.Entry) error {
 		dir.trashDir = path.Join("deleted", entry.Deleted.Format("2006-01-02 150405 ")+string(entry.ID))
 		var originalPath string
 		err := e.view(func(tx *replication.Tx) (err error) {
@@ -280,11 +301,11 @@ func (e *Export) exportTrash(ctx context.Context, dir driveDir, topPath string) 
 }
 
 func (e *Export) exportFolder(ctx context.Context, dir driveDir, id authz.FileID, relPath string) error {
-	target := path.Join(dir.path, dir.trashDir, "files", relPath)
+	target := path.Join(dir.path, dir.pathIn("files", relPath))
 	if err := e.Target.Folder(target); err != nil {
 		return e.recordFailure(ctx, target, err)
 	}
-	return e.eachEntry(dir, id, func(entry drivetree.Entry) error {
+	return e.eachEntry(dir, id, func(dir driveDir, entry drivetree.Entry) error {
 		return e.exportEntry(ctx, dir, entry, path.Join(relPath, entry.Name))
 	})
 }
@@ -311,7 +332,7 @@ func (e *Export) exportNested(ctx context.Context, dir driveDir, entry drivetree
 	}
 
 	dir.drive = folder.Drive
-	if err := e.listFolderMembers(dir.drive, path.Join(dir.trashDir, "files", relPath)); err != nil {
+	if err := e.listFolderMembers(dir, relPath); err != nil {
 		return err
 	}
 	if err := e.exportFolder(ctx, dir, drivetree.SharedTop(dir.drive), relPath); err != nil {
@@ -320,16 +341,21 @@ func (e *Export) exportNested(ctx context.Context, dir driveDir, entry drivetree
 	return e.exportTrash(ctx, dir, relPath)
 }
 
-// eachEntry calls fn for every entry of a folder, outside any view of the ledger.
-func (e *Export) eachEntry(dir driveDir, folder authz.FileID, fn func(drivetree.Entry) error) error {
+// eachEntry calls fn for every entry of a folder, outside any view of the ledger. fn also gets the entry's driveDir.
+func (e *Export) eachEntry(dir driveDir, folder authz.FileID, fn func(driveDir, drivetree.Entry) error) error {
 	after := ""
 	for {
 		var page []drivetree.Entry
+		closed := map[authz.FileID]bool{}
 		err := e.view(func(tx *replication.Tx) error {
 			for entry, err := range drivetree.List(tx, dir.drive, folder, after) {
 				page = append(page, entry)
-				if err != nil || len(page) == pageSize {
+				if err != nil {
 					return err
+				}
+				closed[entry.ID] = e.isClosed(tx, entry.Resource())
+				if len(page) == pageSize {
+					break
 				}
 			}
 			return nil
@@ -339,7 +365,9 @@ func (e *Export) eachEntry(dir driveDir, folder authz.FileID, fn func(drivetree.
 		}
 
 		for _, entry := range page {
-			if err := fn(entry); err != nil {
+			entryDir := dir
+			entryDir.isClosed = dir.isClosed || closed[entry.ID]
+			if err := fn(entryDir, entry); err != nil {
 				return err
 			}
 		}
@@ -366,27 +394,31 @@ func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.E
 			}
 			authors = append(authors, e.authorNames[author])
 		}
+		if dir.isClosed {
+			return nil
+		}
 		grantees, err := drivetree.FileGrantees(tx, entry.ID)
 		if err != nil {
 			return err
 		}
-		return e.listGrantees(tx, path.Join(dir.trashDir, "files", relPath), false, "", grantees)
+		return e.listGrantees(tx, dir.pathIn("files", relPath), false, "", grantees)
 	})
 	if err != nil {
-		return e.recordFailure(ctx, path.Join(dir.path, dir.trashDir, "files", relPath), err)
+		return e.recordFailure(ctx, path.Join(dir.path, dir.pathIn("files", relPath)), err)
 	}
 
 	for i, v := range versions {
-		name := path.Join(dir.trashDir, "files", relPath)
+		name := dir.pathIn("files", relPath)
 		count := &e.result.Files
 		if dir.trashDir != "" {
 			count = &e.result.Deleted
 		}
 		// Versions are listed oldest first, so all but the last are older versions.
 		if i < len(versions)-1 {
-			name = path.Join(dir.trashDir, "versions", relPath, strconv.Itoa(int(v.Number)), entry.Name)
+			name = dir.pathIn("versions", relPath, strconv.Itoa(int(v.Number)), entry.Name)
 			count = &e.result.Versions
 		}
+		e.countIfClosed(dir)
 		e.index.write(v.Root.String(), name)
 		e.authors.writeText(name, authors[i], modifiedAt(v).UTC().Format(time.RFC3339))
 
@@ -395,6 +427,14 @@ func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.E
 		}
 	}
 	return nil
+}
+
+func (e *Export) countIfClosed(dir driveDir) {
+	if dir.isClosed {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.result.Closed++
+	}
 }
 
 func versionsOf(tx authz.Reader, file drivetree.Entry) (versions []filerecords.Version, _ error) {
@@ -463,7 +503,11 @@ func (e *Export) exportMessage(ctx context.Context, dir driveDir, id authz.SentM
 		if err != nil {
 			return err
 		}
-		original, err = e.Links.Original(tx, dir.drive, id)
+		original, err = e.Links.OriginalForSender(tx, dir.drive, id)
+		if errors.Is(err, drivetree.ErrWithheld) {
+			dir.isClosed = true
+			original, err = e.Links.Original(tx, dir.drive, id)
+		}
 		if err == nil {
 			sentAt = cmp.Or(original.Date, sentAt)
 		}
@@ -473,7 +517,8 @@ func (e *Export) exportMessage(ctx context.Context, dir driveDir, id authz.SentM
 		return nil
 	}
 
-	filePath := path.Join(dir.path, "messages", sentAt.UTC().Format("2006-01/2006-01-02 150405 ")+string(id)+".eml")
+	name := sentAt.UTC().Format("2006-01/2006-01-02 150405 ") + string(id) + ".eml"
+	filePath := path.Join(dir.path, dir.pathIn("messages", name))
 	if err != nil {
 		return e.recordFailure(ctx, filePath, err)
 	}
@@ -481,6 +526,7 @@ func (e *Export) exportMessage(ctx context.Context, dir driveDir, id authz.SentM
 		return nil
 	}
 
+	e.countIfClosed(dir)
 	file := File{Path: filePath, Size: original.Size(), Time: sentAt, ContentID: []byte(id)}
 	return e.writeIfChanged(ctx, file, &e.result.Messages, func() (io.ReadCloser, error) {
 		return original.Open(ctx, e.openBlob)

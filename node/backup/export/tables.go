@@ -52,8 +52,12 @@ func (t *table) close() error {
 	return cmp.Or(t.rows.Error(), t.file.Close())
 }
 
-// listFolderMembers adds a shared folder's members to members.csv, including those that it inherits.
-func (e *Export) listFolderMembers(folder authz.AccountID, folderPath string) error {
+// listFolderMembers adds a shared folder's members to members.csv, including those that it inherits. A closed folder has none.
+func (e *Export) listFolderMembers(dir driveDir, relPath string) error {
+	if dir.isClosed {
+		return nil
+	}
+	folder, folderPath := dir.drive, dir.pathIn("files", relPath)
 	return e.view(func(tx *replication.Tx) error {
 		own, ownErr := drivetree.Grantees(tx, folder)
 		inherited, inheritedErr := drivetree.InheritedGrantees(tx, folder)

@@ -31,6 +31,7 @@ Each account and each shared folder gets a directory with:
   versions/   older versions, by path and version number
   messages/   messages that were sent with links, in their original form (.eml)
   deleted/    files in the trash and their older versions
+  closed/     whatever a restore has closed, in the same layout, without members
   index.csv   the file for each content identifier (CID) that appears in a link
 
 authors.csv has the author and the modification time of each version, and
@@ -78,6 +79,10 @@ valise export --account ann@example.org /srv/export-ann`,
 		} else {
 			c.printLine("%s contains %s. This run wrote %d of them (%s).",
 				dir, formatExportCounts(result), result.Written, units.FormatBinary(result.Bytes))
+		}
+		if result.Closed > 0 {
+			fmt.Fprintf(c.Stderr, "A restore has closed %d of these items, so they are in the directories named closed. "+
+				"\"valise check\" says how to reopen them.\n", result.Closed)
 		}
 		for _, problem := range result.Problems {
 			fmt.Fprintln(c.Stderr, "Skipped:", problem)
