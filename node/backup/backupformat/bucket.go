@@ -146,11 +146,13 @@ func (b bucket) removeVersions(name string) error {
 	return nil
 }
 
-// tryRemove removes files with few requests, and returns those for which that has worked. They must be in order.
+// tryRemove removes files with few requests, and returns those for which that has worked.
 func (b bucket) tryRemove(files []fileInfo) (removed map[string]bool) {
 	prefix := files[0].name
-	for !strings.HasPrefix(files[len(files)-1].name, prefix) {
-		prefix = prefix[:len(prefix)-1]
+	for _, file := range files {
+		for !strings.HasPrefix(file.name, prefix) {
+			prefix = prefix[:len(prefix)-1]
+		}
 	}
 	listed, _ := b.objects.Versions(b.ctx, prefix) // remove reports the error
 	versions := map[string][]objectstore.Object{}

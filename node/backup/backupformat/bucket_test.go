@@ -53,6 +53,9 @@ func TestBucket(t *testing.T) {
 	run("locks are extended", server.NewLockedBucket, func(t *testing.T, remote *s3test.Bucket, target *Target) {
 		testLocksAreExtended(t, server, remote, target)
 	})
+	run("expired files after locked ones", server.NewLockedBucket, func(t *testing.T, remote *s3test.Bucket, target *Target) {
+		testExpiredFilesAfterLockedOnes(t, server, remote, target)
+	})
 	run("unreadable locks", server.NewVersionedBucket, testUnreadableLocks)
 	run("stricter pruning", server.NewVersionedBucket, testStricterPruningIsNoLoss)
 	run("hidden journal with misleading times", server.NewVersionedBucket, testHiddenJournalWithMisleadingTimes)

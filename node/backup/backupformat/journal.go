@@ -66,6 +66,16 @@ func compareSegments(a, b segment) int {
 
 func compareNames(a, b fileInfo) int { return cmp.Compare(a.name, b.name) }
 
+// compareAges orders the journal's files as they were written. By name, every full copy would precede the oldest segment.
+func compareAges(a, b fileInfo) int {
+	last := func(file fileInfo) uint64 {
+		name, _, _ := strings.Cut(file.name, ".")
+		s, _ := parseSegment(name)
+		return s.last
+	}
+	return cmp.Or(cmp.Compare(last(a), last(b)), compareNames(b, a))
+}
+
 // listSegments returns the current segments in order.
 func (t *Target) listSegments() ([]segment, error) {
 	files, err := t.listJournal()
@@ -137,7 +147,7 @@ func (t *Target) pruneJournal() error {
 			due = append(due, file)
 		}
 	}
-	slices.SortFunc(due, compareNames)
+	slices.SortFunc(due, compareAges)
 	_, err = t.removeExcept(due, func(fileInfo) bool { return false })
 	return err
 }

@@ -4,6 +4,7 @@ package backupformat
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
@@ -89,4 +90,18 @@ func testSecretsInBucket(t *testing.T, _ *s3test.Bucket, target *Target) {
 	}
 	hide(t, target, secretsPrefix)
 	wantCompleted(t, target, 1, file, current)
+}
+
+// Files whose locks were extended can outlast newer ones.
+func testExpiredFilesAfterLockedOnes(t *testing.T, server *s3test.Server, remote *s3test.Bucket, target *Target) {
+	locked := writeWeeks(t, target, 3)
+	wantError(t, server.Client.SetObjectLockConfig(t.Context(), remote.Name, nil, nil, nil), nil)
+	writeWeeks(t, target, 3)
+
+	wantError(t, target.pruneJournal(), nil)
+	remaining := slices.DeleteFunc(journalFiles(target), func(name string) bool { return slices.Contains(locked, name) })
+	if !slices.Equal(remaining, segment{first: 1, last: 12}.names()) {
+		t.Errorf("these unlocked files remain: %q", remaining)
+	}
+	wantJournal(t, target, "full")
 }

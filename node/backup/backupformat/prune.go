@@ -144,8 +144,8 @@ func (t *Target) pruneCompanions(newest uint64, kept map[uint64]bool) error {
 	return err
 }
 
-// removeExcept removes files, oldest first, and returns their size. It gives up after several protected files in a
-// row, because the newer ones are then protected too.
+// removeExcept removes files, oldest first, and returns their size. After several protected files in a row, most newer ones are
+// protected too, so it tries the rest only in batches.
 func (t *Target) removeExcept(files []fileInfo, needed func(fileInfo) bool) (size int64, err error) {
 	const maxRefusals, minBatch = 8, 16
 	files = slices.DeleteFunc(slices.Clone(files), needed)
@@ -159,7 +159,7 @@ func (t *Target) removeExcept(files []fileInfo, needed func(fileInfo) bool) (siz
 		}
 		if errors.Is(err, errProtected) {
 			if refusals++; refusals == maxRefusals {
-				break
+				return size + t.removeInBatches(files[i+1:], removed), nil
 			}
 			continue
 		}
@@ -174,4 +174,22 @@ func (t *Target) removeExcept(files []fileInfo, needed func(fileInfo) bool) (siz
 		}
 	}
 	return size, nil
+}
+
+// removeInBatches removes those files that are not protected, if the storage has batches. An old file that was in use for long can
+// stay locked after newer ones have expired. It returns the size of the removed files, including those that are in gone already.
+func (t *Target) removeInBatches(files []fileInfo, gone map[string]bool) (size int64) {
+	b, isBucket := t.storage.(bucket)
+	if !isBucket {
+		return 0
+	}
+	for batch := range slices.Chunk(files, pageSize) {
+		removed := b.tryRemove(batch)
+		for _, file := range batch {
+			if removed[file.name] || gone[file.name] {
+				size += file.size
+			}
+		}
+	}
+	return size
 }
