@@ -98,6 +98,14 @@ func TestVersion1KeepsFolderLinksClosed(t *testing.T) {
 		n := f.restore(version, object{"shared": team.ID, "holders": object{legacy.Digest(string(f.ann.ID)): drivetree.Manage}})
 		f.wantServed(n, fileLink, "the offer", true)
 		f.wantServed(n, folderLink, "offer.txt", servesFolder)
+		var reasons []string
+		for _, closed := range must.Value[[]api.Closed](t)(n.Admin().ListClosed(t.Context())) {
+			reasons = append(reasons, closed.Why)
+		}
+		blamesTheJournal := len(reasons) == 1 && strings.Contains(reasons[0], "did not record")
+		if blamesTheJournal == servesFolder {
+			t.Errorf("version %d: the reasons are %q", version, reasons)
+		}
 		nodetest.WantEqual(t, "Ann opens the shared folder", f.ann.On(n).CanOpen(team.ID), true)
 		nodetest.WantEqual(t, "Bob opens the shared folder", f.bob.On(n).CanOpen(team.ID), false)
 	}

@@ -105,7 +105,7 @@ func (b *builder) closeLinks() {
 	for _, value := range b.later.Scan(authz.GrantPrefix(), replication.PrefixEnd(authz.GrantPrefix())) {
 		g, err := authz.DecodeGrant(value)
 		if b.ok(err) && b.lacksLocations && !b.afterAttack && linkstate.HasFolder(&g) && !g.UploadOnly {
-			b.closeLink(&g, closure.OtherReaders)
+			b.closeLink(&g, closure.Unrecorded)
 		}
 		if !closure.MayExist(b.later, closure.Entry) {
 			continue
@@ -160,9 +160,9 @@ func (b *builder) closeMoved(id authz.FileID) {
 	case isLowered:
 		b.close(closure.Closure{Subject: closure.Entry, ID: string(id), Reason: closure.OtherReaders, Rights: rights})
 	case to.Displaced && !from.Displaced: // the links of an offboarded user serve only what is where the user left it
-		b.closeFolderLinks(before, closure.OtherReaders)
+		b.closeFolderLinks(before)
 	default:
-		b.closeFolderLinks(slices.DeleteFunc(before, func(f authz.FileID) bool { return slices.Contains(after, f) }), closure.OtherReaders)
+		b.closeFolderLinks(slices.DeleteFunc(before, func(f authz.FileID) bool { return slices.Contains(after, f) }))
 	}
 }
 
@@ -192,11 +192,12 @@ func (b *builder) lowerRights(from, to authz.AccountID) (rights map[authz.Accoun
 	return rights, isLowered
 }
 
-func (b *builder) closeFolderLinks(folders []authz.FileID, reason closure.Reason) {
+// closeFolderLinks closes the links to folders that no longer offer some of their restored content.
+func (b *builder) closeFolderLinks(folders []authz.FileID) {
 	for _, folder := range folders {
 		for _, g := range collect(b, authz.GrantsOfFile(b.later, folder)) {
 			if !g.UploadOnly && len(b.filesOf(&g, folder)) > 0 {
-				b.closeLink(&g, reason)
+				b.closeLink(&g, closure.OlderContent)
 			}
 		}
 	}
@@ -224,6 +225,6 @@ func (b *builder) closeOutdated(l *line) {
 		}
 	}
 	if folders, isLive := ancestors(id, b.place); isLive {
-		b.closeFolderLinks(folders, closure.OlderContent)
+		b.closeFolderLinks(folders)
 	}
 }
