@@ -349,7 +349,7 @@ func LoadConfig(name string) (Config, error) {
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
 			return Config{}, errhint.Add(errkind.Errorf(err, "the config file %s does not exist", name),
-				`"valise init" or "valise join" creates a data directory with a config file`)
+				`"valise init", "valise join" or "valise backup restore" creates a data directory with a config file`)
 		}
 		return Config{}, fmt.Errorf("read config %s: %w", name, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -119,6 +120,10 @@ func TestRestoreResumesOnDamagedDiskAfterPowerLoss(t *testing.T) {
 	b := newLargeBackup(t)
 	c := b.Config()
 	c.TestHooks.FS = b.crash(c)
+	_, err := node.Open(t.Context(), c)
+	if hint := errhint.Of(err); !strings.Contains(hint, "restore") || strings.Contains(hint, "valise join") {
+		t.Errorf("starting the unfinished node: got %v, with the hint %q", err, hint)
+	}
 	corruptLargestFile(t, c.TestHooks.FS, "/node/store/packs", false)
 	b.wantResumed(c)
 }

@@ -121,7 +121,7 @@ func (f File) Load(ctx context.Context) (*Identity, error) {
 	data, err := f.readPEM(ctx)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, errhint.Add(fmt.Errorf("%s: %w", name, err),
-			`this is not a node's data directory; create one with "valise init" or "valise join"`)
+			`this is not a node's data directory; create one with "valise init", "valise join" or "valise backup restore"`)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read node key: %w", err)
@@ -173,8 +173,8 @@ func LoadCluster(fs vfs.FS, dir string, id *Identity, organisation string) (Clus
 	data, err := atomicfile.Read(fs, name)
 	if errors.Is(err, os.ErrNotExist) {
 		return ClusterFile{}, errhint.Add(fmt.Errorf("%s: %w", name, err),
-			`the node has a key but no cluster, because "valise init" or "valise join" did not finish; `+
-				`run "valise join" again, with the same ticket if it got no response`)
+			"the init, join or restore that was creating this node did not finish; run that same command again. "+
+				"A restore resumes, and a join that got no response can reuse its ticket")
 	}
 	if err != nil {
 		return ClusterFile{}, err
