@@ -10,6 +10,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/valise-mail/valise/internal/testutil/disktest"
 	"github.com/valise-mail/valise/internal/testutil/imaptest"
 )
 
@@ -26,12 +27,14 @@ func TestSlimScript(t *testing.T) {
 		imaptest.Append(t, server.Login(t, address), "INBOX", message, time.Now().AddDate(-1, 0, 0))
 	}
 	server.SetQuota(t, "bob@example.org", 100)
+	otherDisk := disktest.OtherTempDir(t)
 
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script/slim",
 		RequireExplicitExec: true,
 		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"waitup": waitUp},
 		Setup: func(e *testscript.Env) error {
+			e.Setenv("OTHERDISK", otherDisk)
 			e.Setenv("IMAP", server.Addr)
 			e.Setenv("PASSWORD", imaptest.Password)
 			e.Setenv("MASTER", imaptest.MasterUser)

@@ -36,7 +36,7 @@ func (b *Backups) ChangesStatus() (status ChangesStatus) {
 }
 
 // AwaitScheduledBackup returns once a restore from one of the scheduled targets would have the current value of a key, or at
-// once if there is no such target. It calls onWait if that takes more than a moment.
+// once if there is no such target. One on the file system of its node does not count. It calls onWait if that takes more than a moment.
 func (b *Backups) AwaitScheduledBackup(ctx context.Context, key []byte, onWait func()) error {
 	const poll, moment = 100 * time.Millisecond, 2 * time.Second
 	defer lifecycle.Pause(ctx)()
@@ -58,23 +58,37 @@ func (b *Backups) AwaitScheduledBackup(ctx context.Context, key []byte, onWait f
 }
 
 func (b *Backups) isInScheduledBackup(tx *replication.Tx, index uint64) (bool, error) {
-	isScheduled := b.Plan().Dir != ""
-	if isScheduled && b.ChangesStatus().through >= index {
+	progress, err := b.separateSchedules(tx)
+	if err != nil {
+		return false, err
+	}
+	if len(progress) == 0 || slices.Max(progress) >= index {
 		return true, nil
+	}
+	newest, err := newestIn(tx, Record.isSeparate, func(s State) bool { return s.Done }) // a generation covers the changes before it
+	return newest.Index >= index, err
+}
+
+// separateSchedules returns the ledger index that each scheduled target has reached, except those on the file system of their node.
+func (b *Backups) separateSchedules(tx *replication.Tx) (progress []uint64, _ error) {
+	through := b.ChangesStatus().through // read first, because a target is located before it gets a change
+	if b.isPlanSeparate(b.Plan()) {
+		progress = append(progress, through)
 	}
 	for _, m := range b.Cluster.Members.All() {
+		if m.ID == b.Cluster.Identity.ID {
+			continue
+		}
 		var plan planRecord
 		exists, err := records.Get(tx, planKey(m.ID), &plan)
-		if err != nil || exists && plan.Through >= index {
-			return err == nil, err
+		if err != nil {
+			return nil, err
 		}
-		isScheduled = isScheduled || exists
+		if exists && !plan.IsOnNodeDisk {
+			progress = append(progress, plan.Through)
+		}
 	}
-	if !isScheduled {
-		return true, nil
-	}
-	newest, err := newestWhere(tx, func(s State) bool { return s.Done }) // a generation covers the changes before it
-	return newest.Index >= index, err
+	return progress, nil
 }
 
 // hasLaterGeneration reports whether a run, possibly of another node, has added a generation since a state of its target.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/ledger/timeline"
-	"github.com/valise-mail/valise/node/cluster"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -26,7 +25,7 @@ func ContainsKey(tx *replication.Tx, key []byte, now time.Time) bool {
 	return index > 0 && hasUsable(tx, now, func(s State) bool { return s.Index >= index })
 }
 
-// hasUsable reports whether a matching generation is restorable, and neither expired nor damaged.
+// hasUsable reports whether a matching generation is restorable, neither expired nor damaged, and not on the file system of its node.
 func hasUsable(tx *replication.Tx, now time.Time, match func(State) bool) bool {
 	isRestorable, err := restorable(tx)
 	if err != nil {
@@ -38,21 +37,21 @@ func hasUsable(tx *replication.Tx, now time.Time, match func(State) bool) bool {
 			damaged := slices.Contains(slices.Concat(r.Unreadable, r.Condition.Damaged, r.Condition.GivenUp), s.State)
 			return isRestorable(s) && match(s) && !damaged && (s.Until.IsZero() || now.Before(s.Until))
 		}
-		if replication.Unmarshal(value, &r) == nil && slices.ContainsFunc(r.States, usable) {
+		if replication.Unmarshal(value, &r) == nil && r.isSeparate() && slices.ContainsFunc(r.States, usable) {
 			return true
 		}
 	}
 	return false
 }
 
-// IsContinuous reports whether some node backs up every change, and the exported keys decrypt that backup.
+// IsContinuous reports whether some node backs up every change to another file system, and the exported keys decrypt that backup.
 func (b *Backups) IsContinuous(tx *replication.Tx) (bool, error) {
-	isScheduled := b.Plan().Dir != "" || slices.ContainsFunc(b.Cluster.Members.All(), func(m cluster.Member) bool {
-		_, hasPlan := tx.Get(planKey(m.ID))
-		return hasPlan
-	})
+	progress, err := b.separateSchedules(tx)
+	if err != nil || len(progress) == 0 {
+		return false, err
+	}
 	wereExported, err := KeysWereExported(tx)
-	if err != nil || !isScheduled || !wereExported {
+	if err != nil || !wereExported {
 		return false, err
 	}
 	isOutdated, err := KeysFileOutdated(tx)

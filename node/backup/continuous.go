@@ -224,6 +224,10 @@ func (s *Schedule) followChanges(ctx context.Context, plan Plan) error {
 	}
 	defer target.Close()
 
+	if _, err := b.locateTarget(ctx, target); err != nil {
+		return err
+	}
+
 	src := &changeSource{source: &source{backups: b, target: target}, history: marker.At}
 	cfg := backupformat.Config{
 		Target: target, Cluster: b.Cluster.File.Cluster, Restored: marker.At, Incarnation: b.changes.id(),

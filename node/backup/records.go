@@ -30,6 +30,8 @@ type Record struct {
 	Changes *State `cbor:"5,keyasint,omitempty"`
 	// Started is the time of the target's first generation, if known.
 	Started time.Time `cbor:"6,keyasint,omitzero"`
+	// IsOnNodeDisk means that the target is on the file system of the node that writes it.
+	IsOnNodeDisk bool `cbor:"7,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -121,7 +123,12 @@ func NewestIncomplete(tx *replication.Tx) (time.Time, error) {
 
 // newestWhere returns the matching state that was taken last, with its time corrected. Generation numbers order the
 // states of one target, and ledger indexes those of different ones, unless a restore or a rollback has set them back.
-func newestWhere(tx *replication.Tx, match func(State) bool) (newest State, _ error) {
+func newestWhere(tx *replication.Tx, match func(State) bool) (State, error) {
+	return newestIn(tx, func(Record) bool { return true }, match)
+}
+
+// newestIn is newestWhere for some of the targets.
+func newestIn(tx *replication.Tx, include func(Record) bool, match func(State) bool) (newest State, _ error) {
 	restored, err := links.LoadRestored(tx)
 	if err != nil {
 		return newest, err
@@ -130,6 +137,9 @@ func newestWhere(tx *replication.Tx, match func(State) bool) (newest State, _ er
 		var r Record
 		if err := replication.Unmarshal(v, &r); err != nil {
 			return newest, fmt.Errorf("backup %q: %w", k, err)
+		}
+		if !include(r) {
+			continue
 		}
 		var last State
 		for _, s := range r.States {

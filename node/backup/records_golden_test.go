@@ -50,6 +50,8 @@ func TestGoldenRecordsWithChanges(t *testing.T) {
 		"a201f605a40102021a6b49d200030705616e": Record{Changes: &State{State: 2, At: at, Index: 7, Node: "n"}},
 		"a4016002000607071a6b49d200":           planRecord{Through: 7, BehindSince: at},
 		"a201f6061a6b49d200":                   Record{Started: at},
+		"a201f607f5":                           Record{IsOnNodeDisk: true},
+		"a3016002000af5":                       planRecord{IsOnNodeDisk: true},
 		"a10107":                               changeCount{Attempts: 7},
 		"a110a401622f620202031a6b49d20004f5": links.Rollback{
 			Saved: &links.SavedState{Target: "/b", Generation: 2, At: at, IsManual: true},

@@ -41,6 +41,8 @@ type planRecord struct {
 	// Error and Hint are set while changes or the journal cannot be written to the target.
 	Error string `cbor:"8,keyasint,omitempty"`
 	Hint  string `cbor:"9,keyasint,omitempty"`
+	// IsOnNodeDisk means that the target is on the node's own file system.
+	IsOnNodeDisk bool `cbor:"10,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -210,6 +212,7 @@ func (s *Schedule) publish(tx *replication.Tx) (changed bool, err error) {
 	r.Retention = plan.Retention
 	changes := s.Backups.ChangesStatus()
 	r.Through = changes.through
+	r.IsOnNodeDisk = !s.Backups.isPlanSeparate(plan) // read after Through, which it precedes
 	_, journalErr := s.JournalStatus()
 	r.Error, r.Hint = describeError(cmp.Or(changes.Failure, journalErr))
 	if changes.Lag <= MaxLag {

@@ -231,6 +231,10 @@ func (s *source) Noted(ctx context.Context, h backupformat.Header, done bool) er
 		event = s.backups.Cluster.NewEvent(adminlog.BackupCreated).WithDetail("%s, backup %d, incomplete", h.Folder, h.State)
 	}
 
+	isOnNodeDisk, err := s.backups.locateTarget(ctx, s.target)
+	if err != nil {
+		return err
+	}
 	if done {
 		if err := s.backups.rememberDestination(s.dir, h.Folder); err != nil {
 			return err
@@ -241,6 +245,9 @@ func (s *source) Noted(ctx context.Context, h backupformat.Header, done bool) er
 			adminlog.Record(tx, event)
 			return nil
 		}
-		return recordPending(tx, h)
+		if err := recordPending(tx, h); err != nil {
+			return err
+		}
+		return recordNodeDisk(tx, h.Folder, isOnNodeDisk)
 	})
 }

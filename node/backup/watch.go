@@ -33,6 +33,7 @@ type conditionWatch struct {
 	requests chan chan struct{} // each is closed after the next reading
 
 	fileSystems sync.Map // the vfs.FS that a caller passed for a location
+	onNodeDisk  sync.Map // by location, the result of locateTarget
 	searched    sync.Map // by folder ID, the bad blocks whose files were last looked up
 
 	journals       sync.Map     // by location, the *backup.Journal that is being written continuously
@@ -174,6 +175,11 @@ func (b *Backups) importCondition(ctx context.Context, location, folder string) 
 
 	if outdated, err := b.isIntactOldCopy(newest, found); err != nil || outdated {
 		return err
+	}
+	if findErr == nil {
+		if err := b.importNodeDisk(limited, target, folder); err != nil {
+			return err
+		}
 	}
 	recorded, err := b.updateCondition(limited, folder, func(c *Condition) {
 		if len(found.Faults) > 0 || cmp.Or(c.Location, location) == location { // an intact copy elsewhere repairs nothing

@@ -29,6 +29,10 @@ func (c *Collector) addLedgerState(tx *replication.Tx, state *checks.State) (err
 	if err != nil {
 		return err
 	}
+	state.BackupSeparate, err = backup.NewestSeparate(tx)
+	if err != nil {
+		return err
+	}
 	state.BackupIncomplete, err = backup.NewestIncomplete(tx)
 	if err != nil {
 		return err

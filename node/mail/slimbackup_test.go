@@ -1,8 +1,13 @@
 package mail_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/valise-mail/valise/internal/testutil/disktest"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -113,4 +118,56 @@ func TestSlimmingWaitsForTheScheduledBackup(t *testing.T) {
 	run := o.awaitEnd(annAddress)
 	nodetest.WantEqual(t, "the run", run.State, api.SlimDone)
 	nodetest.WantEqual(t, "the mailbox afterwards", o.server.holds(annAddress), "slimmed")
+}
+
+// startOnDisk starts a single node on the real file system, with a mailbox to slim. scheduled is its target, if any.
+func startOnDisk(t *testing.T, scheduled string) slimOperator {
+	t.Helper()
+	c := nodetest.Config(t)
+	c.TestHooks.FS = vfs.Default
+	c.Dir = t.TempDir()
+	c.Backup.Dir = scheduled
+	o := newSlimOperator(t, nodetest.InitAndStart(t, c))
+	exportKeys(t, o.node)
+	o.addUser("ann")
+	o.setMaster()
+	return o
+}
+
+func (o slimOperator) wantBackupCheck(level string) {
+	o.t.Helper()
+	findings := must.Value[api.Checked](o.t)(o.node.Admin().Check(o.t.Context())).Findings
+	finding := findings[slices.IndexFunc(findings, func(f api.Finding) bool { return f.Check == "backup" })]
+	if finding.Level != level || strings.Contains(finding.What, "file system") != (level == api.Warning) {
+		o.t.Errorf("check reports %+v, want the level %q", finding, level)
+	}
+}
+
+func TestBackupOnTheNodesFileSystemIsNoSecondCopy(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"manual", "scheduled"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			local, elsewhere := t.TempDir(), disktest.OtherTempDir(t)
+			o := startOnDisk(t, map[string]string{"scheduled": local}[mode])
+			backUp := func(dir string) {
+				must.Value[api.BackupDone](t)(o.node.Backup(t.Context(), backup.Options{Dir: dir}))
+			}
+			backUp(local)
+			o.wantRun("original")
+			backUp(local)
+			o.wantRun("original")
+			o.wantBackupCheck(api.Warning)
+
+			backUp(elsewhere)
+			backUp(local)
+			o.wantRun("slimmed")
+			o.wantBackupCheck(api.Good)
+		})
+	}
+}
+
+func TestScheduledBackupOnAnotherFileSystemIsASecondCopy(t *testing.T) {
+	t.Parallel()
+	startOnDisk(t, disktest.OtherTempDir(t)).wantRun("slimmed")
 }

@@ -20,7 +20,7 @@ type backedUpArchive struct {
 // Store implements imapslim.Archive.
 func (a backedUpArchive) Store(ctx context.Context, messages []imapslim.Message, copyOnly bool) ([]imapslim.Result, error) {
 	j := a.job
-	wasProtected := j.service.isProtectedNow()
+	wasContinuous := j.service.isBackedUpContinuously()
 	results, err := a.Archive.Store(ctx, messages, copyOnly)
 	if err != nil || copyOnly || !slices.ContainsFunc(results, func(r imapslim.Result) bool { return r.Skip == "" }) {
 		return results, err
@@ -30,9 +30,9 @@ func (a backedUpArchive) Store(ctx context.Context, messages []imapslim.Message,
 	if err := j.service.AwaitBackup(ctx, slimowner.Key(j.box.Address), func() { j.setAwaitsBackup(true) }); err != nil {
 		return nil, err
 	}
-	if wasProtected && !j.service.isProtectedNow() { // so the wait has ended for the wrong reason
-		return nil, errhint.Add(errkind.Errorf(errkind.Unavailable, "new attachments no longer get a second copy"),
-			`"valise check" shows what has changed; then run the command again`)
+	if wasContinuous && !j.service.isBackedUpContinuously() { // so the wait has ended for the wrong reason
+		return nil, errhint.Add(errkind.Errorf(errkind.Unavailable, "the scheduled backup does not give new attachments a second copy"),
+			`"valise check" shows why; then run the command again`)
 	}
 	return results, nil
 }

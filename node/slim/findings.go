@@ -58,7 +58,7 @@ func (s *Service) Findings() (findings []api.Finding, err error) {
 			return err
 		}
 		if len(single) > 0 {
-			warn("backup", "slimmed attachments are in no backup, for "+listMailboxes(single),
+			warn("backup", "slimmed attachments are in no backup on another disk, for "+listMailboxes(single),
 				"they have no second replica either, so they are lost if the disk fails", `run "valise backup" and "valise backup keys"`)
 		}
 

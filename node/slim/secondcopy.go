@@ -12,7 +12,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// An attachment leaves the mailbox only once Valise has two copies of it: a second replica, or a backup.
+// An attachment leaves the mailbox only once Valise has two copies of it: a second replica, or a backup on another file system.
 
 // MakesSecondCopies implements archive.Redundancy.
 func (s *Service) MakesSecondCopies(tx *replication.Tx) (bool, error) {
@@ -22,8 +22,8 @@ func (s *Service) MakesSecondCopies(tx *replication.Tx) (bool, error) {
 	return s.IsBackupContinuous(tx)
 }
 
-func (s *Service) isProtectedNow() bool {
-	return records.ViewOr(s.Cluster.Ledger, false, s.MakesSecondCopies)
+func (s *Service) isBackedUpContinuously() bool {
+	return records.ViewOr(s.Cluster.Ledger, false, s.IsBackupContinuous)
 }
 
 // HasSecondCopy implements archive.Redundancy. A continuous backup counts, because backedUpArchive waits for it.

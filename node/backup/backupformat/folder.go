@@ -17,6 +17,19 @@ import (
 // Folder returns the target for a directory, which need not exist yet.
 func Folder(fs vfs.FS, dir string) *Target { return &Target{storage: folder{fs, dir}, name: dir} }
 
+// Device returns the device of the file system that the target is on. It is zero if there is none, as for a bucket.
+func (t *Target) Device() (vfs.DeviceID, error) {
+	f, isFolder := t.storage.(folder)
+	if !isFolder {
+		return vfs.DeviceID{}, nil
+	}
+	info, err := f.fs.Stat(f.dir)
+	if err != nil {
+		return vfs.DeviceID{}, err
+	}
+	return info.DeviceID(), nil
+}
+
 // A folder implements storage in a directory.
 type folder struct {
 	fs  vfs.FS

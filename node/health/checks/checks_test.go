@@ -41,6 +41,7 @@ func healthyState() State {
 	s.Name = "berlin"
 	s.Backup = s.Now
 	s.BackupWritten = s.Now
+	s.BackupSeparate = s.Now
 	s.RestoreTested = s.Now   // the last restore test
 	s.Replication.Holding = 2 // nodes that store replicas
 	s.Ledger.State = "leader"
@@ -102,6 +103,7 @@ func TestState(t *testing.T) {
 			s.Backup = s.Now.Add(-4 * time.Hour)
 			s.BackupEvery = time.Hour
 		}},
+		{"warning backup", func(s *State) { s.BackupSeparate = s.Now.AddDate(0, -1, 0) }},
 		{"failure backup", func(s *State) { s.BackupFailure = errors.New("full") }},
 		// A backup that is dated in the future.
 		{"warning backup", func(s *State) { s.Backup = s.Now.Add(48 * time.Hour) }},

@@ -59,6 +59,7 @@ type State struct {
 	CertificateWarning string
 
 	BackupWritten     time.Time     // of the last complete backup, even if its keys were not exported
+	BackupSeparate    time.Time     // of the last restorable backup that is not on the file system of its node
 	BackupEvery       time.Duration // 0 if no backups are scheduled
 	BackupFailure     error
 	BackupRunStarted  time.Time // of the last scheduled or requested backup
@@ -363,6 +364,9 @@ func (s State) backup() api.Finding {
 	case s.Now.Sub(s.Backup) > maxAge:
 		return subj.finding(api.Warning, "the last backup is from "+i18n.English.Day(s.Backup), why,
 			`run "valise backup DIR", or set dir under [backup]`)
+	case s.Now.Sub(s.BackupSeparate) > max(maxAge, maxBackupAge):
+		return subj.finding(api.Warning, "the backup is on the same file system as the node's data",
+			"if that disk fails, both are lost", `back up to another disk or to a bucket: "valise setup --backup TARGET" schedules that`)
 	default:
 		return subj.good("the last backup is from %s", i18n.English.Time(s.Backup))
 	}

@@ -99,7 +99,7 @@ func (c *domainSlimmingCall) prompt(ctx context.Context) error {
 		return nil
 	}
 	if current.Unprotected {
-		fmt.Fprintln(c.Stderr, "Without a second replica or a scheduled backup with exported keys, "+
+		fmt.Fprintln(c.Stderr, "Without a second replica or a scheduled backup on another file system with exported keys, "+
 			"each run frees only the space of the attachments that an earlier run has stored, and that a backup has.")
 	}
 	if current.Master == "" && r.Master == "" {

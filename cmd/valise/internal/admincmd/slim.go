@@ -32,8 +32,9 @@ only the owner can open. It shows what it would free, and asks first.
 "valise mailbox unslim" puts the attachments back.
 
 An attachment is removed only once Valise has two copies of it: a second replica,
-or a backup whose keys were exported. A single node without scheduled backups only
-stores the attachments at first. Back up, and repeat the command to remove them.
+or a backup on another file system whose keys were exported. A single node without
+scheduled backups only stores the attachments at first. Back up, and repeat the
+command to remove them.
 
 Mail clients download the messages again and cannot search their attachments, and
 DKIM signatures no longer verify.

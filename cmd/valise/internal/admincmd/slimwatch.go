@@ -180,7 +180,7 @@ func outcomeOf(status api.SlimStatus) error {
 	err := fmt.Errorf("%s could not be %s", output.Plural(failed, "message"), slimWording[run.Mode].participle)
 	if run.Skipped[api.SlimSkipOneCopy] > 0 {
 		return errhint.Add(err, `run "valise backup TARGET" and "valise backup keys FILE", and then this command again. `+
-			"With scheduled backups or a second node, one run is enough")
+			"TARGET must not be on the node's own file system. With scheduled backups or a second node, one run is enough")
 	}
 	return err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/testutil/disktest"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
@@ -67,8 +68,9 @@ func backupFinding(t *testing.T, ctx context.Context, cluster *testnet.Cluster) 
 // resume when the volume returns.
 func TestScheduledBackupRejectsEmptyMountPoint(t *testing.T) {
 	t.Parallel()
-	mount := t.TempDir()
-	nas := filepath.Join(t.TempDir(), "nas")
+	otherDisk := disktest.OtherTempDir(t)
+	mount, nas := filepath.Join(otherDisk, "mount"), filepath.Join(otherDisk, "nas")
+	must.OK(t, os.Mkdir(mount, 0o700))
 	cluster, ctx := clustertest.Start(t, testnet.Config{
 		Sites: []string{"berlin"},
 		Dir:   t.TempDir(),
