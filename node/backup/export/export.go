@@ -80,6 +80,7 @@ type Export struct {
 
 	smallWrites chan func() error
 	authorNames map[authz.AccountID]string // a cache
+	orphans     []drivetree.Entry
 
 	mu     sync.Mutex // guards result and Progress
 	result api.Exported
@@ -144,6 +145,9 @@ func (e *Export) runSmallWrites() error {
 func (e *Export) exportDrives(ctx context.Context, only authz.AccountID) error {
 	driveDirs, err := e.driveDirs(only)
 	if err != nil {
+		return err
+	}
+	if err := e.findOrphans(); err != nil {
 		return err
 	}
 	for _, dir := range driveDirs {
@@ -278,6 +282,9 @@ func (e *Export) exportContents(ctx context.Context, dir driveDir) error {
 		}
 	}
 	if err := e.exportTrash(ctx, dir, ""); err != nil {
+		return err
+	}
+	if err := e.exportOrphans(ctx, dir); err != nil {
 		return err
 	}
 	return e.exportMessages(ctx, dir)
