@@ -29,11 +29,16 @@ func response(fields string, status int, body string) string {
 	return encapsulated(fields, "res", fmt.Sprintf("HTTP/1.1 %d Text\r\n\r\n", status), body)
 }
 
+func errorCode(status int, code string) string {
+	return fmt.Sprintf("ICAP/1.0 %d Text\r\nX-Error-Code: %s\r\n\r\n", status, code)
+}
+
 func chunked(text string) string { return fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", len(text), text) }
 
 const (
 	post      = "POST /file HTTP/1.1\r\n\r\n"
 	infection = "X-Infection-Found: Type=0; Resolution=2; Threat=%s;\r\n"
+	violation = "X-Infection-Found: Type=2; Resolution=2; Threat=Container size violation;\r\n"
 	changed   = "blocked: the scanner changed or shortened it"
 )
 
@@ -51,6 +56,16 @@ var replies = []struct{ name, method, reply, want string }{
 	{"body removed", ReqMod, "ICAP/1.0 200 OK\r\nEncapsulated: req-hdr=0, null-body=23\r\n\r\n" + post, changed},
 	{"encrypted", RespMod, response(fmt.Sprintf(infection, "Heuristics.Encrypted.PDF"), 403, ""), "unscanned: Heuristics.Encrypted.PDF"},
 	{"too large", ReqMod, "ICAP/1.0 413 Too large\r\n\r\n", "unscanned: it is too large for the scanner"},
+	{"virus with status 201", RespMod, "ICAP/1.0 201 Created\r\n" + fmt.Sprintf(infection, "Worm") + "\r\n", "blocked: Worm"},
+	{"repaired with status 201", RespMod, strings.Replace(response("", 200, chunked("a page")), "200 OK", "201 Created", 1), changed},
+	{"container", RespMod, response(violation, 403, ""), "unscanned: Container size violation"},
+	{"only a container", RespMod, response(violation+"X-Violations-Found: 1\r\n\ta.zip\r\n", 403, ""), "unscanned: Container size violation"},
+	{"container and more", RespMod, response(violation+"X-Violations-Found: 2\r\n\ta.zip\r\n", 403, ""), "blocked: Container size violation"},
+	{"password", RespMod, errorCode(500, "password_protected"), "unscanned: password_protected"},
+	{"password, but served", RespMod, errorCode(204, "password_protected"), "unscanned: password_protected"},
+	{"nested too deeply", RespMod, errorCode(500, "max_archive_layers_exceeded"), "unscanned: max_archive_layers_exceeded"},
+	{"forbidden type", RespMod, errorCode(500, "file_type_blocked"), "blocked: file_type_blocked"},
+	{"unknown error, but served", RespMod, errorCode(204, "internal_error"), "error"},
 	{"misspelt service", ReqMod, "ICAP/1.0 404 Not found\r\n\r\n", "error"},
 	{"server error", ReqMod, "ICAP/1.0 500 Error\r\n\r\n", "error"},
 	{"inner error", ReqMod, response("", 503, ""), "error"},
@@ -162,6 +177,15 @@ func TestFileIsReturnedWhileItIsSent(t *testing.T) {
 				t.Errorf("%d bytes, declared as %d: got %q, want %q", size, declared, got, want)
 			}
 		}
+	}
+}
+
+func TestFileThatTheScannerDidNotReadIsUnscanned(t *testing.T) {
+	t.Parallel()
+	c := clientFor(ReqMod, func(conn net.Conn) { _, _ = io.WriteString(conn, replies[0].reply) })
+	got := describe(c.Scan(t.Context(), File{Size: -1, Content: strings.NewReader(content)}))
+	if want := "unscanned: the scanner did not read all of it"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -26,27 +26,21 @@ const (
 type reply struct {
 	reason      string // from the headers; may be empty
 	isRejection bool
-	isTooLarge  bool
+	isUnscanned bool
 	hasContent  bool // the file passes only if digest is its own
 	digest      uint64
 }
 
-// unscannedThreats are the names under which ClamAV reports that it could not look into a file.
-var unscannedThreats = []string{"Heuristics.Limits.Exceeded", "Heuristics.Encrypted"}
-
 func (r reply) verdict(sent *body) Verdict {
-	for _, prefix := range unscannedThreats {
-		if r.isRejection && strings.HasPrefix(r.reason, prefix) {
-			return Verdict{Unscanned: r.reason}
-		}
-	}
 	switch {
-	case r.isTooLarge:
-		return Verdict{Unscanned: "it is too large for the scanner"}
+	case r.isUnscanned:
+		return Verdict{Unscanned: r.reason}
 	case r.isRejection:
 		return Verdict{Blocked: cmp.Or(r.reason, "the scanner gave no reason")}
 	case r.hasContent && (!sent.isSent || r.digest != sent.digest.Sum64()):
 		return Verdict{Blocked: "the scanner changed or shortened it"}
+	case !sent.isSent:
+		return Verdict{Unscanned: "the scanner did not read all of it"}
 	}
 	return Verdict{}
 }
@@ -54,19 +48,23 @@ func (r reply) verdict(sent *body) Verdict {
 // readReply reads only as far as the verdict needs, and never waits for the connection to close.
 func readReply(in *bufio.Reader, method string, seed maphash.Seed, maxSize int64) (reply, error) {
 	status, header, err := readHeader(in, "ICAP/1.0")
-	switch {
-	case err != nil:
+	if err != nil {
 		return reply{}, err
-	case status == 413:
-		return reply{isTooLarge: true}, nil
-	case status != 200 && status != 204:
-		return reply{}, statusError(status)
 	}
-	threat := threatOf(header)
-	r := reply{reason: printable(cmp.Or(threat, header.Get("X-Response-Desc"), header.Get("X-Response-Info")))}
-	r.isRejection = threat != ""
-	if r.isRejection || status == 204 {
+	// The status says little: some scanners report a threat with 201, and an encrypted file with 204 or 500.
+	if r, found := reportOf(header); found {
 		return r, nil
+	}
+	r := reply{reason: printable(cmp.Or(header.Get("X-Response-Desc"), header.Get("X-Response-Info")))}
+	switch code := header.Get(errorCodeField); {
+	case code != "":
+		return reply{}, fmt.Errorf("it replied with the error %q", printable(code))
+	case status == 413:
+		return reply{isUnscanned: true, reason: "it is too large for the scanner"}, nil
+	case status == 204:
+		return r, nil
+	case status != 200 && status != 201:
+		return reply{}, statusError(status)
 	}
 
 	response, bodyName, err := readSections(in, header.Get("Encapsulated"))
@@ -159,19 +157,6 @@ func statusError(status int) error {
 		return errors.New("it has no such service (status 404)")
 	}
 	return fmt.Errorf("it replied with status %d", status)
-}
-
-// threatOf returns the threat that the usual extension fields report, or "".
-func threatOf(header textproto.MIMEHeader) string {
-	infection := header.Get("X-Infection-Found") // Type=0; Resolution=2; Threat=NAME;
-	if _, name, _ := strings.Cut(infection, "Threat="); strings.Trim(name, "; ") != "" {
-		return strings.Trim(name, "; ")
-	}
-	violations := header.Get("X-Violations-Found") // a count, and then the details
-	if violations == "0" {
-		violations = ""
-	}
-	return cmp.Or(header.Get("X-Virus-ID"), header.Get("X-Virus-Name"), infection, violations)
 }
 
 // printable makes a scanner's text fit for logs, replies and the ledger.
