@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/richardlehane/mscfb"
-)
 
-const maxCompoundDirectory = 4 << 20 // bytes that are read to open a file
+	"github.com/valise-mail/valise/internal/format/compoundfile"
+)
 
 // errNeedsConverter means that only LibreOffice may be able to read a compound file.
 var errNeedsConverter = errors.New("the document needs a converter")
@@ -115,27 +115,15 @@ func (r *reader) readObject(ctx context.Context, c compoundFile, charset string)
 }
 
 func openCompound(file *io.SectionReader) (compoundFile, error) {
-	const sectorSize = 512
-	header := make(record, sectorSize)
-	if _, err := file.ReadAt(header, 0); err != nil {
-		return compoundFile{}, errDamaged
-	}
-	for _, offset := range []int{40, 44, 64, 72} { // counts of sectors, by which the library allocates memory
-		if count := int64(header.number(offset, 4)); count > min(file.Size()/sectorSize, 1<<14) {
-			return compoundFile{}, errDamaged
-		}
-	}
-	source := &limitedReaderAt{ReaderAt: file, remaining: maxCompoundDirectory}
-	container, err := mscfb.New(source)
+	entries, err := compoundfile.Open(file, maxUnpacked)
 	if err != nil {
 		return compoundFile{}, err
 	}
-	source.remaining = maxUnpacked
 
 	// The root is first, and each directory is followed by its contents.
 	newDirectory := func() compoundFile { return compoundFile{map[string]*mscfb.File{}, map[string]compoundFile{}} }
 	parents := []compoundFile{newDirectory()}
-	for _, entry := range container.File[1:] {
+	for _, entry := range entries[1:] {
 		depth, name := len(entry.Path), strings.ToLower(entry.Name)
 		switch {
 		case depth >= len(parents):

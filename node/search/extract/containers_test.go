@@ -3,47 +3,13 @@ package extract
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 	"strings"
 	"testing"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/valise-mail/valise/internal/testutil/samples"
 )
-
-func wide(text string) string {
-	data, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(text)))
-	return string(data)
-}
-
-// compoundOf returns a compound file of version 4, in which each stream fills one sector. A name that ends with a slash is a
-// directory, and contains all later entries.
-func compoundOf(namesAndContents ...string) []byte {
-	const sector, none, endOfChain = 4096, 0xffffffff, 0xfffffffe
-	entries := append([]string{"Root Entry/", ""}, namesAndContents...)
-	file := make([]byte, (3+len(entries)/2)*sector)
-	put := func(at int, values ...uint32) { _, _ = binary.Encode(file[at:], binary.LittleEndian, values) }
-	copy(file, "\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1")
-	put(24, 4<<16|0x3e, 12<<16|0xfffe, 6, 0, 1, 1, 1, 0, sector, endOfChain, 0, endOfChain, 0, 0)
-	put(sector, endOfChain, endOfChain)
-	for i := range len(entries) / 2 {
-		name, isDir := strings.CutSuffix(entries[2*i], "/")
-		at, next := 2*sector+128*i, uint32(i+1)
-		if 2*i+2 == len(entries) {
-			next = none
-		}
-		length := uint32(copy(file[at:], wide(name)) + 2)
-		put(at+64, 2<<16|length, none, next, none)
-		put(at+116, uint32(2+i), sector)
-		if isDir {
-			put(at+64, 1<<16|length, none, none, next)
-			put(at+116, endOfChain, 0)
-		}
-		put(sector+4*(2+i), endOfChain)
-		copy(file[(3+i)*sector:], entries[2*i+1])
-	}
-	return file
-}
 
 func mailWith(name string, attachment []byte) []byte {
 	return []byte("Subject: =?iso-8859-2?q?=A3=F3d=BC?=\nContent-Type: multipart/mixed; boundary=b\n\n--b\n" +
@@ -52,9 +18,9 @@ func mailWith(name string, attachment []byte) []byte {
 }
 
 func outlookMessage() []byte {
-	return compoundOf("__substg1.0_0037001F", wide("Order"), "__attach_version1.0_#00000000/", "", "__substg1.0_3701000D/", "",
+	return samples.Compound("__substg1.0_0037001F", samples.Wide("Order"), "__attach_version1.0_#00000000/", "", "__substg1.0_3701000D/", "",
 		"__substg1.0_1000001E", "M\xfcller", "__attach_version1.0_#00000000/", "",
-		"__substg1.0_3707001F", wide("a.txt"), "__substg1.0_37010102", "one"+strings.Repeat(" ", 4093))
+		"__substg1.0_3707001F", samples.Wide("a.txt"), "__substg1.0_37010102", "one"+strings.Repeat(" ", 4093))
 }
 
 func TestContainedFiles(t *testing.T) {
@@ -83,12 +49,12 @@ func TestContainedFiles(t *testing.T) {
 		{"large.zip", zipOf(t, "a.txt", strings.Repeat("a", maxHeld+1), "b.txt", "two"), "a.txt b.txt two", Partial},
 		{"deep.zip", deep, "z.zip z.zip z.zip z.zip a.txt", Partial},
 		{"windows.zip", zipOf(t, "Gr\x94\xe1e M\x81ller.jpg", "", "\xba\xcf\xcd\xac.jpg", ""), "Größe Müller.jpg 合同.jpg", Complete},
-		{"signed.msg", compoundOf("__attach_version1.0_#00000002/", "", "__substg1.0_370E001F", wide("multipart/signed"),
+		{"signed.msg", samples.Compound("__attach_version1.0_#00000002/", "", "__substg1.0_370E001F", samples.Wide("multipart/signed"),
 			"__substg1.0_37010102", fmt.Sprintf("%-4096s", "Subject: one\n\ntwo")), "one two", Complete},
-		{"locked.doc", compoundOf("WordDocument", "\xec\xa5\xc1\x00\x00\x00\x00\x00\x00\x00\x00\x01"), "", Encrypted},
-		{"locked.ppt", compoundOf("PowerPoint Document", "", "Current User", "123456789012\xdf\xc4\xd1\xf3"), "", Encrypted},
+		{"locked.doc", samples.Compound("WordDocument", "\xec\xa5\xc1\x00\x00\x00\x00\x00\x00\x00\x00\x01"), "", Encrypted},
+		{"locked.ppt", samples.Compound("PowerPoint Document", "", "Current User", "123456789012\xdf\xc4\xd1\xf3"), "", Encrypted},
 		{"locked.zip", locked, "", Encrypted},
-		{"renamed.docx", compoundOf("WordDocument", ""), "", AwaitsConverter},
+		{"renamed.docx", samples.Compound("WordDocument", ""), "", AwaitsConverter},
 	} {
 		if text, outcome := readInPass(t, Direct, c.name, c.data); text != c.text || outcome != c.outcome {
 			t.Errorf("%s: %.50q, outcome %d; want %q, %d", c.name, text, outcome, c.text, c.outcome)

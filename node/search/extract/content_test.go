@@ -9,6 +9,7 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/samples"
 )
 
 const (
@@ -68,7 +69,7 @@ func TestContentSelectsTheReader(t *testing.T) {
 		{"archive.zip", string(zipOf(t, "content.xml", "one")), "content.xml one", Complete},
 		{"notes.txt", "To: do\nDate: today\n\none", "To: do Date: today one", Complete},
 		{"message.txt", webArchive, "Gerüst " + strings.Join(strings.Fields(webArchive), " "), Complete},
-		{"UTF-16.doc", wide("\ufeff" + webArchive), "Gerüst", Complete},
+		{"UTF-16.doc", samples.Wide("\ufeff" + webArchive), "Gerüst", Complete},
 		{"no header.eml", "one\n\ntwo", "one two", Complete},
 	})
 }
@@ -110,19 +111,19 @@ func TestDocumentsWithinADocument(t *testing.T) {
 		{"untyped HTML.docx", chunk("a.dat", "word/a.dat", "\ufeff<span>one"), "one", Complete},
 		{"missing.docx", chunk("a.htm", "word/b.htm", "one"), "", Damaged},
 		{"object.docx", docxWith(t, "one", "word/embeddings/a.docx", docxWith(t, "two")), "one two", Complete},
-		{"unknown object.docx", docxWith(t, "one", "word/embeddings/a.bin", string(compoundOf("a", ""))), "one", PartlyUnsupported},
+		{"unknown object.docx", docxWith(t, "one", "word/embeddings/a.bin", string(samples.Compound("a", ""))), "one", PartlyUnsupported},
 		{"object.fodt", `<office:document a="b"><text:p>one<draw:object-ole/></text:p>`, "one", PartlyUnsupported},
-		{"object.xls", string(compoundOf("Workbook", string(excelStream()), "MBD01/", "", "a", "")), "one合同 19.99", PartlyUnsupported},
-		{"object.msg", string(compoundOf("__attach_version1.0_#00000000/", "", "__substg1.0_3701000D/", "",
+		{"object.xls", string(samples.Compound("Workbook", string(excelStream()), "MBD01/", "", "a", "")), "one合同 19.99", PartlyUnsupported},
+		{"object.msg", string(samples.Compound("__attach_version1.0_#00000000/", "", "__substg1.0_3701000D/", "",
 			"Workbook", string(excelStream()))), "one合同 19.99", Complete},
 	})
 }
 
 func TestOutlookMessageHasEachCorrespondentOnce(t *testing.T) {
-	message := compoundOf("__substg1.0_0C1A001F", wide("Uta Berg"), "__substg1.0_0C1F001F", wide("/O=ORG/CN=UTA"),
-		"__substg1.0_0065001F", wide("boss@example.org"), "__substg1.0_0E04001F", wide("Kim; Pat Lee"),
-		"__substg1.0_007D001F", wide("From: <uta@example.org>\r\nTo: pat@example.net\r\n"),
-		"__recip_version1.0_#00000007/", "", "__substg1.0_3001001F", wide("Pat Lee"), "__substg1.0_39FE001F", wide("pat@example.net"))
+	message := samples.Compound("__substg1.0_0C1A001F", samples.Wide("Uta Berg"), "__substg1.0_0C1F001F", samples.Wide("/O=ORG/CN=UTA"),
+		"__substg1.0_0065001F", samples.Wide("boss@example.org"), "__substg1.0_0E04001F", samples.Wide("Kim; Pat Lee"),
+		"__substg1.0_007D001F", samples.Wide("From: <uta@example.org>\r\nTo: pat@example.net\r\n"),
+		"__recip_version1.0_#00000007/", "", "__substg1.0_3001001F", samples.Wide("Pat Lee"), "__substg1.0_39FE001F", samples.Wide("pat@example.net"))
 	checkReadings(t, []reading{{"a.msg", string(message), "Uta Berg boss@example.org Kim Pat Lee pat@example.net uta@example.org", Complete}})
 }
 
@@ -142,7 +143,7 @@ func TestOutlookMessageIsReadInItsCodePage(t *testing.T) {
 		must.OK(t, err)
 		encoded := must.Value[string](t)(encoding.NewEncoder().String(c.text))
 		for tag, value := range map[uint32]uint32{0x3ffd0003: c.codePage, 0x3ff10003: c.locale, 0x3fde0003: c.asMail} {
-			message := compoundOf("__properties_version1.0", string(make([]byte, 32))+numbers(tag, 6, value, 0),
+			message := samples.Compound("__properties_version1.0", string(make([]byte, 32))+numbers(tag, 6, value, 0),
 				"__substg1.0_0037001E", encoded, "__attach_version1.0_#00000000/", "", "__substg1.0_3701000D/", "",
 				"__substg1.0_1000001E", encoded)
 			checkReadings(t, []reading{{fmt.Sprintf("%x is %d.msg", tag, value), string(message), c.text + " " + c.text, Complete}})

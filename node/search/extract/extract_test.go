@@ -13,6 +13,7 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/internal/testutil/samples"
 )
 
 func readBytes(t *testing.T, name string, data []byte) (string, Outcome) {
@@ -92,7 +93,7 @@ func TestTextAndOutcome(t *testing.T) {
 		{"stale declaration.html", []byte("<meta charset=iso-8859-1>Müller"), "Müller", Complete},
 		{"damaged.pdf", []byte("no PDF"), "", Damaged},
 		{"damaged.docx", zipOf(t, "word/document.xml", word)[:60], "", Damaged},
-		{"locked.docx", compoundOf("EncryptedPackage", ""), "", Encrypted},
+		{"locked.docx", samples.Compound("EncryptedPackage", ""), "", Encrypted},
 		{"locked.odt", zipOf(t, "META-INF/manifest.xml", "<manifest:encryption-data/>"), "", Encrypted},
 		{"bomb.docx", zipOf(t, "word/document.xml", strings.Repeat(" ", 2*maxXMLToken)), "", TooLarge},
 		{"parts.odt", zipOf(t, strings.Fields(strings.Repeat("content.xml <a/> ", maxParts+1))...), "", TooLarge},

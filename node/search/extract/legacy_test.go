@@ -7,6 +7,8 @@ import (
 	"errors"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/valise-mail/valise/internal/testutil/samples"
 )
 
 // FuzzOlderOfficeStreams skips the container, which FuzzContainers covers. The seeds are minimal documents.
@@ -71,7 +73,7 @@ func numbers(values ...uint32) string {
 func wordStream() []byte {
 	const narrow, textAt, tableAt = "see \x13HYPERLINK\x14here\x15 5 \x80\r", 0x300, 0x340
 	stream := make([]byte, 0x400)
-	copy(stream[textAt:], narrow+wide("合同"))
+	copy(stream[textAt:], narrow+samples.Wide("合同"))
 	length := uint32(len(narrow))
 	pieces := "\x02" + numbers(28, 0, length, length+2) + "\x00\x00" + numbers(1<<30|2*textAt, 0, textAt+length) + "\x00\x00"
 	copy(stream[tableAt:], pieces)
@@ -84,7 +86,7 @@ func excelStream() []byte {
 	item := func(kind uint32, data string) string { return numbers(uint32(len(data))<<16|kind) + data }
 	const cell = "\x00\x00\x00\x00\x00\x00"
 	return []byte(item(xlsStart, "\x00\x06") + item(xlsSharedStrings, numbers(1, 1)+"\x05\x00\x00one") +
-		item(xlsContinue, "\x01"+wide("合同")) + item(xlsSharedLabel, cell+numbers(0)) + item(xlsShortNumber, cell+numbers(1999<<2|3)))
+		item(xlsContinue, "\x01"+samples.Wide("合同")) + item(xlsSharedLabel, cell+numbers(0)) + item(xlsShortNumber, cell+numbers(1999<<2|3)))
 }
 
 // slideStream was saved twice, and still has the old version of its slide. It ends with its last edit.

@@ -3,11 +3,11 @@ package extract
 import (
 	"bytes"
 	"compress/zlib"
-	"encoding/hex"
 	"io"
 	"regexp"
 	"strconv"
-	"strings"
+
+	"github.com/valise-mail/valise/internal/format/pdfsecurity"
 )
 
 // Poppler's programs do not print comments. A comment is a string under the key Contents, whereas a page has a
@@ -16,9 +16,8 @@ import (
 const (
 	pdfWindow        = 1 << 20
 	pdfMargin        = 256 << 10 // on both sides of a window; it limits the size of a packed object stream
-	maxComment       = 64 << 10
-	maxPDFObjects    = 16 << 20 // bytes of comments and packed object streams
-	maxObjectStreams = 64 << 20 // unpacked bytes
+	maxPDFObjects    = 16 << 20  // bytes of comments and packed object streams
+	maxObjectStreams = 64 << 20  // unpacked bytes
 )
 
 var (
@@ -37,14 +36,14 @@ type pdfObject struct {
 
 func readPDFComments(out *textBuilder, file *io.SectionReader) error {
 	objects, security, err := findPDFObjects(file)
-	decrypt, keyErr := security.decrypter()
-	if keyErr != nil {
-		return keyErr
+	decrypt, hasKey := security.Decrypter()
+	if !hasKey {
+		return errUnsupported
 	}
 
 	remaining := maxObjectStreams
 	for _, object := range objects {
-		comments := []pdfObject{{data: decrypt(object)}}
+		comments := []pdfObject{{data: decrypt(object.number, object.generation, object.data)}}
 		if object.isStream {
 			var unpacked []byte
 			if stream, err := zlib.NewReader(bytes.NewReader(comments[0].data)); err == nil {
@@ -70,14 +69,14 @@ func readPDFComments(out *textBuilder, file *io.SectionReader) error {
 }
 
 // findPDFObjects returns what it has found even with an error. It reports attached files, which are not read.
-func findPDFObjects(file *io.SectionReader) (objects []pdfObject, security pdfSecurity, err error) {
+func findPDFObjects(file *io.SectionReader) (objects []pdfObject, security pdfsecurity.Handler, err error) {
 	const overhead = 64
 	buffer, size := make([]byte, min(file.Size(), pdfWindow+2*pdfMargin)), 0
 	for offset := int64(0); offset < file.Size(); offset += pdfWindow {
 		from := int(min(offset, pdfMargin))
 		n, _ := file.ReadAt(buffer, offset-int64(from)) // Read reports a failure of the storage
 		window := buffer[:n]
-		security.find(window)
+		security.Find(window)
 		if err == nil && attachedFile.Match(window) {
 			err = errUnsupported
 		}
@@ -116,54 +115,9 @@ func objectsIn(data []byte, from, to int, start *regexp.Regexp) (objects []pdfOb
 			packed, _, _ := bytes.Cut(data[at:], []byte("endstream"))
 			object.data, length = bytes.Clone(packed), len(packed)
 		} else {
-			object.data, length = pdfString(data[at-1:])
+			object.data, length = pdfsecurity.String(data[at-1:])
 		}
 		at += length
 		objects = append(objects, object)
 	}
-}
-
-// pdfString decodes the string that data starts with. The length excludes its delimiters.
-func pdfString(data []byte) (text []byte, length int) {
-	content := data[1:min(len(data), maxComment)]
-	if data[0] == '(' {
-		return literalString(content)
-	}
-	digits, _, _ := bytes.Cut(content, []byte(">"))
-	text, _ = hex.AppendDecode(nil, bytes.Join(bytes.Fields(digits), nil))
-	return text, len(digits)
-}
-
-// literalString reads up to the matching parenthesis.
-func literalString(data []byte) (text []byte, length int) {
-	isOctal := func(i int) bool { return i < len(data) && data[i] >= '0' && data[i] <= '7' }
-	for i, depth := 0, 1; i < len(data); i++ {
-		c := data[i]
-		switch {
-		case c == '(':
-			depth++
-		case c == ')':
-			if depth--; depth == 0 {
-				return text, i
-			}
-		case c == '\\' && isOctal(i+1):
-			c = 0
-			for end := i + 3; i < end && isOctal(i+1); i++ {
-				c = c<<3 | (data[i+1] - '0')
-			}
-		case c == '\\' && i+1 < len(data):
-			i++
-			if c = data[i]; c == '\r' || c == '\n' { // the string continues on the next line
-				if bytes.HasPrefix(data[i:], []byte("\r\n")) {
-					i++
-				}
-				continue
-			}
-			if n := strings.IndexByte("nrtbf", c); n >= 0 {
-				c = "\n\r\t\b\f"[n]
-			}
-		}
-		text = append(text, c)
-	}
-	return nil, len(data)
 }

@@ -1,4 +1,8 @@
-package extract
+// Package pdfsecurity finds out how a PDF file is encrypted, and decrypts one that opens without a password.
+//
+// Such a file is encrypted if it restricts printing or editing. Its key is derived from the empty password (ISO 32000-2,
+// section 7.6.4).
+package pdfsecurity
 
 import (
 	"bytes"
@@ -10,92 +14,113 @@ import (
 	"crypto/sha512"
 	"encoding/binary"
 	"hash"
+	"io"
 	"regexp"
 	"slices"
 	"strconv"
 )
 
-// A PDF that opens without a password is still encrypted if it restricts printing or editing. Its key is then derived
-// from the empty password (ISO 32000-2, section 7.6.4).
-
 var (
 	standardSecurity = regexp.MustCompile(`/Filter\s*/Standard`)
 	fileID           = regexp.MustCompile(`/ID\s*\[\s*[(<]`)
+	encryptEntry     = regexp.MustCompile(`/Encrypt(\s+\d+\s+\d+\s+R|\s*<<)`)
 	clearMetadata    = regexp.MustCompile(`/EncryptMetadata\s+false`)
 )
 
 const passwordPadding = "\x28\xbf\x4e\x5e\x4e\x75\x8a\x41\x64\x00\x4e\x56\xff\xfa\x01\x08" +
 	"\x2e\x2e\x00\xb6\xd0\x68\x3e\x80\x2f\x0c\xa9\xfe\x64\x53\x69\x7a"
 
-// pdfSecurity has the parts of a file from which its key is derived.
-type pdfSecurity struct {
-	dictionary []byte // nil if the file is not encrypted
+// A Handler has the parts of a file from which its key is derived.
+type Handler struct {
+	dictionary []byte // nil if the file is not encrypted with the standard security handler
 	id         []byte
 }
 
-// find takes each part of the file in order.
-func (s *pdfSecurity) find(window []byte) {
+// Find takes each part of the file in order. The parts must overlap by a few kilobytes.
+func (s *Handler) Find(window []byte) {
 	const maxDictionary = 2048
 	if match := fileID.FindIndex(window); match != nil {
-		s.id, _ = pdfString(window[match[1]-1:])
+		s.id, _ = String(window[match[1]-1:])
 	}
 	if match := standardSecurity.FindIndex(window); match != nil && s.dictionary == nil {
-		before, after := window[max(0, match[0]-maxDictionary):match[0]], record(window).part(match[0], maxDictionary)
+		before := window[max(0, match[0]-maxDictionary):match[0]]
+		after := window[match[0]:min(match[0]+maxDictionary, len(window))]
 		after, _, _ = bytes.Cut(after, []byte("endobj"))
 		s.dictionary = slices.Concat(before[bytes.LastIndex(before, []byte("obj"))+1:], after)
 	}
 }
 
+// IsLocked reports whether a file needs a password or a certificate to be opened.
+func IsLocked(file *io.SectionReader) (bool, error) {
+	const step, overlap = 1 << 20, 8 << 10
+	var handler Handler
+	var isEncrypted bool
+	buffer := make([]byte, min(file.Size(), step+overlap))
+	for offset := int64(0); offset < file.Size(); offset += step {
+		n, err := file.ReadAt(buffer, offset)
+		if err != nil && err != io.EOF {
+			return false, err
+		}
+		handler.Find(buffer[:n])
+		isEncrypted = isEncrypted || encryptEntry.Match(buffer[:n])
+	}
+	_, hasKey := handler.Decrypter()
+	return isEncrypted && (handler.dictionary == nil || !hasKey), nil
+}
+
 // text returns the first bytes of a string in the dictionary, padded with zeros.
-func (s *pdfSecurity) text(key string, length int) []byte {
+func (s *Handler) text(key string, length int) []byte {
 	value := make([]byte, length)
 	if match := regexp.MustCompile(`/` + key + `\s*[(<]`).FindIndex(s.dictionary); match != nil {
-		text, _ := pdfString(s.dictionary[match[1]-1:])
+		text, _ := String(s.dictionary[match[1]-1:])
 		copy(value, text)
 	}
 	return value
 }
 
-func (s *pdfSecurity) number(key string) (value int64) {
+func (s *Handler) number(key string) (value int64) {
 	if match := regexp.MustCompile(`/` + key + `\s*(-?\d+)`).FindSubmatch(s.dictionary); match != nil {
 		value, _ = strconv.ParseInt(string(match[1]), 10, 64)
 	}
 	return value
 }
 
-// decrypter returns errUnsupported if the key cannot be derived.
-func (s *pdfSecurity) decrypter() (func(pdfObject) []byte, error) {
+// A Decrypter decrypts a string or a stream of the object with the given number and generation.
+type Decrypter func(number, generation int, data []byte) []byte
+
+// Decrypter returns false if the key cannot be derived.
+func (s *Handler) Decrypter() (_ Decrypter, hasKey bool) {
 	if s.dictionary == nil {
-		return func(o pdfObject) []byte { return o.data }, nil
+		return func(_, _ int, data []byte) []byte { return data }, true
 	}
 	revision := s.number("R")
 	if revision >= 5 {
 		user := s.text("U", 48)
 		if !bytes.Equal(hashEmptyPassword(user[32:40], revision), user[:32]) {
-			return nil, errUnsupported
+			return nil, false
 		}
 		key := decryptCBC(hashEmptyPassword(user[40:], revision), make([]byte, aes.BlockSize), s.text("UE", 32))
-		return func(o pdfObject) []byte { return decryptAES(key, o.data) }, nil
+		return func(_, _ int, data []byte) []byte { return decryptAES(key, data) }, true
 	}
 
 	key, isValid := s.olderKey(revision)
 	if !isValid {
-		return nil, errUnsupported
+		return nil, false
 	}
 	isAES := bytes.Contains(s.dictionary, []byte("/AESV2"))
-	return func(o pdfObject) []byte {
-		seed := append(slices.Clip(key), byte(o.number), byte(o.number>>8), byte(o.number>>16), byte(o.generation), byte(o.generation>>8))
+	return func(number, generation int, data []byte) []byte {
+		seed := append(slices.Clip(key), byte(number), byte(number>>8), byte(number>>16), byte(generation), byte(generation>>8))
 		if isAES {
 			own := md5.Sum(append(seed, "sAlT"...))
-			return decryptAES(own[:], o.data)
+			return decryptAES(own[:], data)
 		}
 		own := md5.Sum(seed)
-		return applyRC4(own[:min(len(seed), md5.Size)], o.data)
-	}, nil
+		return applyRC4(own[:min(len(seed), md5.Size)], data)
+	}, true
 }
 
 // olderKey implements algorithms 2, 4 and 5, for revisions up to 4.
-func (s *pdfSecurity) olderKey(revision int64) (key []byte, isValid bool) {
+func (s *Handler) olderKey(revision int64) (key []byte, isValid bool) {
 	seed := slices.Concat([]byte(passwordPadding), s.text("O", 32))
 	seed = append(binary.LittleEndian.AppendUint32(seed, uint32(s.number("P"))), s.id...)
 	if revision == 4 && clearMetadata.Match(s.dictionary) {
