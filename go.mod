@@ -22,9 +22,11 @@ require (
 	github.com/d--j/go-milter v0.10.1 // the milter protocol (emersion/go-milter stops at version 2: no progress, no leading blanks)
 	github.com/elimity-com/scim v0.0.0-20260728105928-2641426a1539 // SCIM routing, schemas and validation
 	github.com/emersion/go-imap/v2 v2.0.0-beta.9 // IMAP errors, and an independent client and server for tests
+	github.com/emersion/go-message v0.18.2 // unpacking saved messages for the scanners, which lie below package mailgw
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // AUTH PLAIN
 	github.com/emersion/go-smtp v0.26.1 // the submission port
 	github.com/fxamacker/cbor/v2 v2.10.0 // records, tokens, manifests
+	github.com/gabriel-vasile/mimetype v1.4.17 // recognising the archives that scanners may not read
 	github.com/go-jose/go-jose/v4 v4.1.9 // the signing keys of ID tokens
 	github.com/go-ldap/ldap/v3 v3.4.15
 	github.com/go-webauthn/webauthn v0.18.2 // passkeys
@@ -100,7 +102,6 @@ require (
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // indirect
 	github.com/dunglas/httpsfv v1.1.2 // indirect
 	github.com/dustin/go-humanize v1.1.0 // indirect
-	github.com/emersion/go-message v0.18.2 // indirect
 	github.com/evanw/esbuild v0.28.2 // indirect
 	github.com/fatih/color v1.19.0 // indirect
 	github.com/filecoin-project/go-clock v0.1.0 // indirect
