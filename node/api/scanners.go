@@ -20,16 +20,19 @@ type DLP struct {
 	TestText    string `json:"test_text,omitempty"`   // a text that the scanner's rules block
 	Unscannable string `json:"unscannable,omitempty"` // "block" or "allow"
 	TextOnly    bool   `json:"text_only,omitempty"`   // the scanner reads only plain text, so other files are unscannable
+
+	Containers []string `json:"containers,omitempty"` // those that the scanner reads; files in others are unscannable
 }
 
 // A ScannerTest reports what a scanner did with a test file.
 type ScannerTest struct {
-	Scanner string `json:"scanner"`          // "virus" or "DLP"
-	Marked  bool   `json:"marked"`           // the file must be blocked; otherwise, it must pass
-	Zipped  bool   `json:"zipped,omitempty"` // the mark is in a ZIP file, which a scanner need not read
+	Scanner string `json:"scanner"` // "virus" or "DLP"
+	Marked  bool   `json:"marked"`  // the file must be blocked; otherwise, it must pass
 	Size    int64  `json:"size"`
 	Result  string `json:"result"` // "passed", "blocked", "unscanned" or "failed"
 	Reason  string `json:"reason,omitempty"`
+
+	Container string `json:"container,omitempty"` // the format that holds the mark, which a scanner need not read
 }
 
 // IsCorrect reports whether the scanner has treated the file as it should.

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/textproto"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -35,10 +36,11 @@ const (
 	Limit = 1 << 20
 )
 
-// A Server is a small scanner that blocks Mark and Virus, also in a ZIP file.
+// A Server is a small scanner that blocks Mark and Virus, also in nested ZIP files and in the attachment of a message.
 type Server struct {
 	Addr, URL string
 	Failing   atomic.Bool // it replies with status 500
+	Shallow   atomic.Bool // it opens only the outermost ZIP file
 
 	mu    sync.Mutex
 	scans []string
@@ -115,12 +117,7 @@ func (s *Server) answer(in *bufio.Reader) (string, error) {
 		return "", err
 	}
 	_, _ = text.ReadLine() // ends the trailer
-	if archive, err := zip.NewReader(bytes.NewReader(content), int64(len(content))); err == nil {
-		for _, f := range archive.File {
-			unpacked, _ := fs.ReadFile(archive, f.Name)
-			content = slices.Concat(content, unpacked)
-		}
-	}
+	content = s.unpack(content, 0)
 
 	user, _ := base64.StdEncoding.DecodeString(header.Get("X-Authenticated-User"))
 	s.mu.Lock()
@@ -142,4 +139,23 @@ func (s *Server) answer(in *bufio.Reader) (string, error) {
 		return "200 OK\r\nX-Infection-Found: Type=0; Resolution=2; Threat=Heuristics.Encrypted.PDF;" + rejection, nil
 	}
 	return "204 No modifications\r\n\r\n", nil
+}
+
+var base64Part = regexp.MustCompile(`(?i)encoding: base64\r?\n\r?\n([^-]*)`)
+
+// unpack returns content, followed by the files in it.
+func (s *Server) unpack(content []byte, depth int) []byte {
+	if s.Shallow.Load() && depth > 0 {
+		return content
+	}
+	if archive, err := zip.NewReader(bytes.NewReader(content), int64(len(content))); err == nil {
+		for _, f := range archive.File {
+			unpacked, _ := fs.ReadFile(archive, f.Name)
+			content = slices.Concat(content, s.unpack(unpacked, depth+1))
+		}
+	} else if part := base64Part.FindSubmatch(content); part != nil && !s.Shallow.Load() {
+		decoded, _ := base64.StdEncoding.AppendDecode(nil, part[1])
+		content = slices.Concat(content, s.unpack(decoded, depth+1))
+	}
+	return content
 }

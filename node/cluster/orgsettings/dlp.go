@@ -19,6 +19,8 @@ type DLP struct {
 	// Revision changes with the settings, and only its verdicts count. It is random, so that a restore cannot repeat one.
 	Revision string `cbor:"6,keyasint,omitempty"`
 	TextOnly bool   `cbor:"7,keyasint,omitempty"` // the scanner has missed the test text in a ZIP file
+	// Containers names those in which the scanner has found the test text. Release 0.6.0 tested only ZIP, and listed none.
+	Containers []string `cbor:"8,keyasint,omitempty"`
 
 	replication.Unknown
 }

@@ -103,8 +103,7 @@ func (u *Uploads) finishAs(
 	if err != nil {
 		return state, err
 	}
-	// The virus scan treats the file as the first attachment of a message from the caller.
-	if err := u.Blobs.AwaitScan(ctx, authz.SentMessage{Account: caller.Account}, 1, t.Name, &uploaded); err != nil {
+	if err := u.Blobs.AwaitUploadScan(ctx, caller, t.Name, &uploaded); err != nil {
 		return state, err
 	}
 

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/node"
 )
 
 // A FakeClamd accepts streams of up to 1 MiB and reports those that contain "virus" as infected.
@@ -78,7 +77,9 @@ func (c *FakeClamd) Scan(r io.Reader) string {
 func NewScanningNode(t *testing.T, addr, onUnreachable, onUnfinished string) (*Node, authz.AccountID) {
 	t.Helper()
 	c := Config(t)
-	c.Scan = node.ScanConfig{Clamd: addr, Away: onUnreachable, Unfinished: onUnfinished}
+	c.Scan.Clamd = addr
+	c.Scan.Away = onUnreachable
+	c.Scan.Unfinished = onUnfinished
 	n := InitAndStart(t, c)
 	return n, AddSender(t, n)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -49,6 +50,11 @@ func (a admin) DLP(ctx context.Context, r api.DLPRequest, report func(api.Scanne
 
 func describe(s orgsettings.DLP) api.DLP {
 	shown := api.DLP{URL: s.URL, Method: s.Method, MaxSize: s.MaxSize, TestText: s.TestText, TextOnly: s.TextOnly, Unscannable: "block"}
+	if !s.TextOnly {
+		for _, kind := range readContainers(s) {
+			shown.Containers = append(shown.Containers, string(kind))
+		}
+	}
 	if s.AllowUnscannable {
 		shown.Unscannable = "allow"
 	}
@@ -65,14 +71,14 @@ func (a admin) change(
 	}
 	event := a.NewEvent(adminlog.DLPChanged).WithDetail("off")
 	if settings.IsOn() {
-		// The previous release would serve files without asking the scanner.
-		if err := a.Cluster.RequireFormat(replication.Format060, "turn on data loss prevention"); err != nil {
+		// The previous release would keep the list of containers when it changes the scanner.
+		if err := a.Cluster.RequireFormat(replication.Format070, "set up data loss prevention"); err != nil {
 			return old, err
 		}
 		if err := a.checker.client(settings).Validate(); err != nil {
 			return old, errhint.Add(err, `see "valise help dlp"`)
 		}
-		settings.TextOnly, err = a.checker.testDLP(ctx, settings, report)
+		settings, err = a.checker.testDLP(ctx, settings, report)
 		if err != nil {
 			return old, err
 		}
@@ -133,9 +139,9 @@ func (a admin) TestScanners(
 		err = a.checker.testVirusScanner(ctx, collect)
 	}
 	if settings.IsOn() {
-		isTextOnly, dlpErr := a.checker.testDLP(ctx, settings, collect)
-		if isTextOnly && !settings.TextOnly {
-			dlpErr = errhint.Add(errkind.Invalidf("the DLP scanner no longer reads ZIP files"), `repair it, or run "valise dlp --recheck"`)
+		tested, dlpErr := a.checker.testDLP(ctx, settings, collect)
+		if dlpErr == nil {
+			dlpErr = checkStillReads(describe(settings), describe(tested))
 		}
 		err = errors.Join(err, dlpErr)
 	}
@@ -143,4 +149,14 @@ func (a admin) TestScanners(
 		return result, errhint.Add(errkind.Invalidf("this node has no scanner"), `set one under [scan], or with "valise dlp"`)
 	}
 	return result, err
+}
+
+func checkStillReads(stored, tested api.DLP) error {
+	for _, container := range stored.Containers {
+		if !slices.Contains(tested.Containers, container) {
+			err := errkind.Invalidf("the DLP scanner no longer reads %s files", container)
+			return errhint.Add(err, `repair it, or run "valise dlp --recheck"`)
+		}
+	}
+	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/url"
 	"sync"
@@ -170,7 +169,7 @@ func (c *Checker) CheckStream(ctx context.Context, about auditchain.Event, numbe
 	}
 	result := judge(settings, icap.Verdict{Unscanned: "it is too large or malformed"})
 	if f.Content != nil {
-		result, err = c.submit(ctx, settings, f)
+		result, err = c.submitStream(ctx, settings, f)
 		if err != nil {
 			return err
 		}
@@ -193,30 +192,8 @@ func (c *Checker) currentSettings() (settings orgsettings.DLP, err error) {
 	return settings, err
 }
 
-func (c *Checker) client(s orgsettings.DLP) *icap.Client {
-	return &icap.Client{URL: s.URL, Method: s.Method, MaxSize: s.MaxSize, TextOnly: s.TextOnly, Dial: c.Blobs.Config.Dial}
-}
-
-// submit sends a file to the scanner. An error is never a verdict.
-func (c *Checker) submit(ctx context.Context, settings orgsettings.DLP, f icap.File) (verdict, error) {
-	answer, err := c.client(settings).Scan(ctx, f)
-	if err != nil {
-		lifecycle.Wake(c.scanFailed)
-		return verdict{}, notChecked(err)
-	}
-	return judge(settings, answer), nil
-}
-
 // notChecked does not wrap the cause, because the mail gateway would take some causes as a reason for its fallback.
 func notChecked(cause error) error { return fmt.Errorf("%w: %v", errkind.ErrNotChecked, cause) }
-
-func (v Version) open(ctx context.Context, store *blobs.Service) (io.ReadCloser, error) {
-	key, err := v.Key()
-	if err != nil {
-		return nil, err
-	}
-	return store.Open(ctx, v.Root, key)
-}
 
 // describe adds the version to an audit event.
 func (v Version) describe(e auditchain.Event) auditchain.Event {

@@ -32,6 +32,8 @@ func TestRecordsMatchTheirGoldenFiles(t *testing.T) {
 		URL: "icap://dlp/scan", Method: "REQMOD", MaxSize: 1 << 20, TestText: "secret", AllowUnscannable: true, Revision: "R",
 	})
 	checkGolden(t, "verdict", verdict{Revision: "R", Passed: true, Unscanned: true, Reason: "too large"})
+	checkGolden(t, "settings-0.7.0", orgsettings.DLP{URL: "icap://dlp/scan", Revision: "R", Containers: []string{"ZIP", "mail"}})
+	checkGolden(t, "verdict-0.7.0", verdict{Revision: "R", Passed: true, IsInspected: true})
 	checkGolden(t, "block", Block{
 		Account: "ann", Sender: "ann@example.org", Name: "a.txt", File: "f", Reason: "rule", At: time.Unix(1_800_000_000, 0).UTC(),
 		Revision: "R", IsKnown: true,

@@ -167,12 +167,16 @@ func (c *Checker) scanVersion(ctx context.Context, s *scan) (verdict, error) {
 	v := s.version
 	ctx, cancel := context.WithTimeoutCause(ctx, 2*icap.ScanTime(v.Size), errors.New("the scan took too long"))
 	defer cancel()
-	content, err := v.open(ctx, c.Blobs)
+	key, err := v.Key()
+	if err != nil {
+		return verdict{}, notChecked(err)
+	}
+	content, err := c.Blobs.OpenFile(ctx, v.Root, key)
 	if err != nil {
 		return verdict{}, notChecked(err)
 	}
 	defer content.Close()
-	return c.submit(ctx, s.settings, icap.File{Name: v.Name, User: string(v.Sender), Size: v.Size, Content: content})
+	return c.submit(ctx, s.settings, icap.File{Name: v.Name, User: string(v.Sender), Size: v.Size, Content: content}, content)
 }
 
 // storeVerdicts moves the finished scans from memory to the ledger. Requests do not wait for that, so they need no quorum.

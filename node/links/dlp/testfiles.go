@@ -1,7 +1,6 @@
 package dlp
 
 import (
-	"archive/zip"
 	"bytes"
 	"cmp"
 	"context"
@@ -15,15 +14,13 @@ import (
 	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/cluster/orgsettings"
+	"github.com/valise-mail/valise/node/storage/containers"
 )
 
 // This file tests scanners. One that is misconfigured passes everything, or everything above a size, and no reply shows
 // that. The large test file therefore has the size of the stated limit, and its mark at the very end.
 
 const harmlessText = "This file tests the connection between Valise and its scanner.\n"
-
-// clamdTestSize is the size of the large file for clamd, which needs no stated limit. It is within clamd's defaults.
-const clamdTestSize = 10 << 20
 
 // A scannerTest sends a harmless file, and a small and a large marked one.
 type scannerTest struct {
@@ -73,9 +70,10 @@ func (t scannerTest) send(ctx context.Context, f icap.File, result api.ScannerTe
 	return result
 }
 
-// testDLP also finds out whether the scanner looks into a ZIP file, which is the format of most documents.
-func (c *Checker) testDLP(ctx context.Context, settings orgsettings.DLP, report func(api.ScannerTest) error) (isTextOnly bool, _ error) {
+// testDLP also finds out which containers the scanner reads, and returns the settings with that result.
+func (c *Checker) testDLP(ctx context.Context, settings orgsettings.DLP, report func(api.ScannerTest) error) (orgsettings.DLP, error) {
 	settings.TextOnly = false
+	settings.Containers = nil
 	mark := "\n" + settings.TestText + "\n"
 	large := textFile(mark)
 	large.Content = io.MultiReader(filler(settings.MaxSize-large.Size), large.Content)
@@ -86,36 +84,38 @@ func (c *Checker) testDLP(ctx context.Context, settings orgsettings.DLP, report 
 		limitHint:  "lower --max-size, or raise the scanner's own limit",
 	}
 	if err := test.run(ctx, report); err != nil {
-		return false, err
+		return settings, err
 	}
 
-	// The repetitions make sure that the text is compressed.
-	archive, err := zipFile(strings.Repeat(harmlessText, 100) + mark)
-	if err != nil {
-		return false, err
+	text := []byte(strings.Repeat(harmlessText, 100) + mark) // the repetitions make sure that it is compressed
+	for _, container := range testContainers {
+		content, err := container.pack(text)
+		if err != nil {
+			return settings, err
+		}
+		file := icap.File{Name: container.name, Size: int64(len(content)), Content: bytes.NewReader(content)}
+		result := test.send(ctx, file, api.ScannerTest{Marked: true, Container: string(container.kind)})
+		if err := report(result); err != nil {
+			return settings, err
+		}
+		switch {
+		case result.Result == "blocked":
+			settings.Containers = append(settings.Containers, string(container.kind))
+		case container.kind != containers.ZIP:
+		case result.Result == "failed":
+			return settings, errkind.Invalidf("the DLP scanner failed on a ZIP file: %s", result.Reason)
+		default: // ZIP is the format of most documents
+			settings.TextOnly = true
+			return settings, nil
+		}
 	}
-	result := test.send(ctx, archive, api.ScannerTest{Marked: true, Zipped: true})
-	if result.Result == "failed" {
-		err = errkind.Invalidf("the DLP scanner failed on a ZIP file: %s", result.Reason)
-	}
-	return result.Result == "passed", cmp.Or(report(result), err)
-}
-
-func zipFile(text string) (icap.File, error) {
-	var content bytes.Buffer
-	archive := zip.NewWriter(&content)
-	entry, err := archive.Create("valise-test.txt")
-	if err == nil {
-		_, err = io.WriteString(entry, text)
-	}
-	err = cmp.Or(err, archive.Close())
-	return icap.File{Name: "valise-test.zip", Size: int64(content.Len()), Content: &content}, err
+	return settings, nil
 }
 
 func (c *Checker) testVirusScanner(ctx context.Context, report func(api.ScannerTest) error) error {
 	// Scanners recognise the EICAR test file only as a whole, so the large file is an archive that ends with it.
 	entries := []zipstream.Entry{{Path: "filler.txt"}, {Path: "eicar.com", Size: int64(len(eicar()))}}
-	entries[0].Size = cmp.Or(c.Blobs.Config.Scan.ICAP.MaxSize, clamdTestSize) - 1024 // leaves room for the archive's headers
+	entries[0].Size = c.Blobs.Config.Scan.MaxSize - 1024 // leaves room for the archive's headers
 	entries[0].Open = func(context.Context) (io.ReadCloser, error) { return io.NopCloser(filler(entries[0].Size)), nil }
 	entries[1].Open = func(context.Context) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(eicar())), nil }
 	archive, w := io.Pipe()
@@ -136,7 +136,7 @@ func (c *Checker) testVirusScanner(ctx context.Context, report func(api.ScannerT
 	return scannerTest{
 		scanner: "virus", scan: scan, small: textFile(eicar()), large: icap.File{Size: zipstream.Length(entries), Content: archive},
 		missedHint: "check that the service scans for viruses, and has its signatures",
-		limitHint:  "raise the scanner's own limit, or lower icap-max-size under [scan]",
+		limitHint:  "raise the scanner's own limit, or lower clamd-max-size or icap-max-size under [scan]",
 	}.run(ctx, report)
 }
 

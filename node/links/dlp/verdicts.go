@@ -29,6 +29,8 @@ type verdict struct {
 	Passed    bool   `cbor:"2,keyasint,omitempty"`
 	Unscanned bool   `cbor:"3,keyasint,omitempty"` // the settings have decided, because the scanner could not
 	Reason    string `cbor:"4,keyasint,omitempty"`
+	// IsInspected is false in the verdicts of release 0.6.0, which passed encrypted files and untested containers.
+	IsInspected bool `cbor:"5,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -43,7 +45,14 @@ func judge(settings orgsettings.DLP, answer icap.Verdict) verdict {
 		Passed:    answer.Blocked == "" && (!isUnscanned || settings.AllowUnscannable),
 		Unscanned: isUnscanned,
 		Reason:    cmp.Or(answer.Blocked, answer.Unscanned),
+
+		IsInspected: true,
 	}
+}
+
+// countsUnder reports whether a stored verdict is still valid.
+func (v verdict) countsUnder(settings orgsettings.DLP) bool {
+	return v.Revision == settings.Revision && (v.IsInspected || !v.Passed)
 }
 
 // refusal returns the error for the sender of a blocked file.
@@ -58,7 +67,7 @@ func (v verdict) refusal(number int, name string) error {
 // verdictOn returns the verdict on a version, from the ledger or from a scan whose result has not got there.
 func (c *Checker) verdictOn(tx authz.Reader, settings orgsettings.DLP, v Version) (known verdict, ok bool, err error) {
 	ok, err = records.Get(tx, v.key(verdictPrefix), &known)
-	if err != nil || ok && known.Revision == settings.Revision {
+	if err != nil || ok && known.countsUnder(settings) {
 		return known, err == nil, err
 	}
 	c.mu.Lock()
@@ -106,7 +115,7 @@ func obsoleteVerdicts(tx *replication.Tx, from []byte) (keys [][]byte, next []by
 		account, accountErr := authz.LoadAccount(tx, authz.AccountID(id))
 		var v verdict
 		isReadable := errors.Join(rootErr, accountErr, replication.Unmarshal(value, &v)) == nil
-		if !isReadable || v.Revision != settings.Revision || account.Status == authz.Gone || !filerecords.IsReferenced(tx, root) {
+		if !isReadable || !v.countsUnder(settings) || account.Status == authz.Gone || !filerecords.IsReferenced(tx, root) {
 			keys = append(keys, bytes.Clone(key))
 		}
 	}

@@ -62,6 +62,7 @@ type Config struct {
 	ScrubRate, CacheSize     int64
 	RepairRate               func() int64 // bytes per second; 0 is unlimited
 	Scan                     ScanPolicy
+	SpoolDir                 string
 	Dial                     func(ctx context.Context, network, addr string) (net.Conn, error)
 	ShortIntervals           bool
 }
@@ -72,6 +73,9 @@ type ScanPolicy struct {
 	ICAP               icap.Client // used instead if Clamd is empty; without a URL, nothing is scanned
 	AllowIfUnavailable bool        // accept files unscanned while the scanner is unavailable
 	AllowIfIncomplete  bool        // accept files that it could scan only in part
+
+	MaxSize            int64 // the size in bytes up to which the scanner reads a file
+	RelaxesLinkUploads bool  // treat uploads through links like users' files
 }
 
 // UrgentCollectInterval returns the interval between garbage collections while an erasure is pending. A durable upload must be

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -30,6 +31,8 @@ const (
 	maxVerdicts   = 10_000
 	pingInterval  = time.Minute
 )
+
+var errScanTooLong = fmt.Errorf("the scan took too long: %w", os.ErrDeadlineExceeded)
 
 // A scanner submits uploads to the virus scanner after they are stored and before any record refers to them.
 //
@@ -150,7 +153,7 @@ func (s *scanner) run(ctx context.Context) error {
 }
 
 func (s *scanner) scanBlob(ctx context.Context, job *scanJob) (virusscan.Verdict, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, max(scanTimeout, 2*icap.ScanTime(job.size)), errors.New("the scan took too long"))
+	ctx, cancel := context.WithTimeoutCause(ctx, max(scanTimeout, 2*icap.ScanTime(job.size)), errScanTooLong)
 	defer cancel()
 	f, err := s.service.Open(ctx, job.root, job.key)
 	if err != nil {
@@ -229,12 +232,8 @@ func (svc *Service) AwaitScan(ctx context.Context, sent authz.SentMessage, numbe
 	if job == nil {
 		return nil
 	}
-	select {
-	case <-job.done:
-	case <-ctx.Done():
-		return fmt.Errorf("virus scan: %w", context.Cause(ctx))
-	case <-svc.Lifecycle.Context().Done():
-		return fmt.Errorf("%w: this node is shutting down", errkind.ErrNotScanned)
+	if err := svc.waitFor(ctx, job); err != nil {
+		return err
 	}
 	record := func(event auditchain.Event) {
 		event.Account = string(sent.Account)
@@ -249,6 +248,17 @@ func (svc *Service) AwaitScan(ctx context.Context, sent authz.SentMessage, numbe
 			"content", job.root, "why", rejection.Why)
 	}
 	return err
+}
+
+func (svc *Service) waitFor(ctx context.Context, job *scanJob) error {
+	select {
+	case <-job.done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("virus scan: %w", context.Cause(ctx))
+	case <-svc.Lifecycle.Context().Done():
+		return fmt.Errorf("%w: this node is shutting down", errkind.ErrNotScanned)
+	}
 }
 
 // ScanStream scans content that is not in the store, and returns an error if it must not be served. It passes any audit

@@ -7,8 +7,8 @@
 // nesting depth, or those that AlertExceedsMax reports). Only the reply "OK" means clean. A missing or unrecognised
 // reply is [ErrUnavailable]. The caller decides what each result means for a file.
 //
-// clamd must be configured with "AlertExceedsMax yes". Otherwise, it silently reports files above MaxFileSize or
-// MaxScanSize as clean.
+// Without "AlertExceedsMax yes", which is not its default, clamd also replies "OK" when it reaches a limit other than
+// StreamMaxLength. A caller that must be sure checks Verdict.IsLate, and uses package containers.
 package virusscan
 
 import (
@@ -19,6 +19,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"time"
 )
 
 // ErrUnavailable means that the scanner could not be reached or gave no verdict. A retry may succeed.
@@ -28,6 +29,7 @@ var ErrUnavailable = errors.New("the virus scanner is unavailable")
 type Verdict struct {
 	Signature  string // name of the virus found, if any
 	Unfinished string // the scanner's reason for not scanning everything, if any
+	IsLate     bool   // the file has passed, but so late that the scanner may have given up
 }
 
 // An Engine is the client of a virus scanner. It is safe for concurrent use.
@@ -47,6 +49,8 @@ type Clamd struct {
 const (
 	chunkSize = 64 << 10
 	maxReply  = 4 << 10
+
+	maxScanTime = 2 * time.Minute // the default of clamd's MaxScanTime
 )
 
 // Scan implements Engine.
@@ -59,6 +63,7 @@ func (s *Clamd) Scan(ctx context.Context, r io.Reader) (Verdict, error) {
 
 	// Each chunk has a 4-byte length prefix. A length of zero ends the stream.
 	chunk := make([]byte, 4+chunkSize)
+	var lastWrite time.Time
 	for ended := false; !ended; {
 		n, err := fill(r, chunk[4:])
 		ended = err == io.EOF
@@ -70,6 +75,7 @@ func (s *Clamd) Scan(ctx context.Context, r io.Reader) (Verdict, error) {
 		if ended && n > 0 {
 			frame = append(frame, 0, 0, 0, 0)
 		}
+		lastWrite = time.Now()
 		if _, err := conn.Write(frame); err != nil {
 			break // clamd replies and disconnects if the stream is too long, so read the reply
 		}
@@ -79,7 +85,11 @@ func (s *Clamd) Scan(ctx context.Context, r io.Reader) (Verdict, error) {
 	if err != nil {
 		return Verdict{}, unavailable(ctx, err)
 	}
-	return parse(reply)
+	verdict, err := parse(reply)
+	if err == nil && verdict == (Verdict{}) {
+		verdict.IsLate = time.Since(lastWrite) >= maxScanTime
+	}
+	return verdict, err
 }
 
 // fill is like io.ReadFull, but returns r's error unchanged. With io.ReadFull, a truncated input could not be told from

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -210,5 +212,24 @@ func TestScanOfTruncatedInputFails(t *testing.T) {
 	truncated := io.MultiReader(strings.NewReader("a harmless start"), iotest.ErrReader(io.ErrUnexpectedEOF))
 	if verdict, err := scanner.Scan(t.Context(), truncated); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("got %+v, %v, want the reader's error", verdict, err)
+	}
+}
+
+func TestPassAtTheTimeLimitIsLate(t *testing.T) {
+	for delay, want := range map[time.Duration]Verdict{maxScanTime - time.Second: {}, maxScanTime: {IsLate: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			client, server := net.Pipe()
+			go func() {
+				r := bufio.NewReader(server)
+				_, _ = r.ReadString(0)
+				reply := scanStream(r, 100)
+				<-time.After(delay)
+				_, _ = io.WriteString(server, reply+"\x00")
+			}()
+			scanner := &Clamd{Dial: func(context.Context, string, string) (net.Conn, error) { return client, nil }}
+			if got, err := scanner.Scan(t.Context(), strings.NewReader("harmless")); got != want || err != nil {
+				t.Errorf("after %v: got %+v, %v; want %+v", delay, got, err, want)
+			}
+		})
 	}
 }

@@ -21,6 +21,8 @@ var (
 	errBusy    = errkind.Errorf(api.ErrUnavailable, "too many uploads are in progress; try again later")
 	errFailed  = errkind.Errorf(api.ErrUnavailable, "the file could not be stored; try again later")
 	errDenied  = errhint.As(authz.ErrAccessDenied, api.ErrForbidden)
+
+	errUnscannable = api.WithCode(api.CodeUnscannable, linktypes.ErrUploadUnscannable)
 )
 
 // publicError replaces err with one whose text names no file, folder, user or quota.
@@ -32,6 +34,8 @@ func (r *Receiver) publicError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, linktypes.ErrUploadUnscannable):
+		return errUnscannable
 	case rejectedByScan:
 		return linktypes.ErrUploadRejected
 	case errors.Is(err, replicas.ErrNoSpace): // unlike a limit, a full disk is temporary, so the upload is kept

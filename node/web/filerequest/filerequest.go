@@ -2,7 +2,7 @@
 // a linked folder.
 //
 // An outsider uses the drive's resumable uploads on behalf of the link's owner, so files are scanned and count against the
-// quota like any other. This package makes sure that the outsider learns nothing about the drive. It chooses the
+// quota. This package makes sure that the outsider learns nothing about the drive. It chooses the
 // destination, hides the name that a file ends up with, and replaces the text of every error.
 package filerequest
 
@@ -59,6 +59,7 @@ func (r *Receiver) authenticate(req *http.Request) (authtypes.Caller, error) {
 // Describe authorises a request for the upload page.
 func (r *Receiver) Describe(ctx context.Context, request linktypes.Request) (linktypes.UploadLink, error) {
 	access, err := r.library.AuthoriseUpload(ctx, request)
+	access.MaxFileBytes = r.folders.Blobs.LinkUploadLimit()
 	return access.UploadLink, err
 }
 
@@ -109,6 +110,9 @@ func (r *Receiver) BeginUpload(
 	if access.Full {
 		return state, errNoSpace
 	}
+	if err := r.checkFileSize(request.Size); err != nil {
+		return state, err
+	}
 	if err := r.limits.start(ctx, caller.Link); err != nil {
 		return state, err
 	}
@@ -122,6 +126,14 @@ func (r *Receiver) BeginUpload(
 	request.StoreRequest = api.StoreRequest{In: string(access.Folder), Path: storedPath(access.Uploader, v, request.Path)}
 	request.Note = v.note
 	return r.folders.Uploads.BeginUpload(ctx, caller, request)
+}
+
+// checkFileSize saves the transfer of a file that would be refused after its virus scan.
+func (r *Receiver) checkFileSize(size int64) error {
+	if limit := r.folders.Blobs.LinkUploadLimit(); limit > 0 && size > limit {
+		return linktypes.ErrUploadUnscannable
+	}
+	return nil
 }
 
 // UploadState implements userapi.Uploads. It needs a slot, because it finishes an upload that has all its bytes.
@@ -138,10 +150,17 @@ func (r *Receiver) Append(
 		if err != nil {
 			return api.UploadState{}, err
 		}
+		size := part.Offset
 		content.Reader = &guardedBody{
 			body:      content.Reader,
 			remaining: access.MaxBytes,
-			charge:    func(bytes int) error { return r.limits.charge(caller.Link, access.MaxBytes, bytes) },
+			charge: func(bytes int) error {
+				size += int64(bytes)
+				if err := r.limits.charge(caller.Link, access.MaxBytes, bytes); err != nil {
+					return err
+				}
+				return r.checkFileSize(size)
+			},
 			authorise: func() error {
 				_, err := r.authorise(context.WithoutCancel(ctx))
 				return err
@@ -167,7 +186,7 @@ func (r *Receiver) transfer(
 		state.Entry = nil
 	}
 	err = r.publicError(ctx, err)
-	if errors.Is(err, linktypes.ErrUploadRejected) || errors.Is(err, errNoSpace) {
+	if errors.Is(err, linktypes.ErrUploadRejected) || errors.Is(err, errUnscannable) || errors.Is(err, errNoSpace) {
 		r.discard(ctx, caller, id)
 	}
 	if errors.Is(err, errNoSpace) || state.Entry != nil && r.isFull(ctx) {

@@ -193,6 +193,10 @@ var (
 		status: http.StatusUnprocessableEntity, title: "blocked by virus scanner",
 		text: i18n.Key("recipient.error.upload_rejected"),
 	}
+	uploadUnscannable = &errorResponse{
+		status: http.StatusUnprocessableEntity, title: "cannot be checked by virus scanner",
+		text: i18n.Key("recipient.error.upload_unscannable"),
+	}
 	uploadFailed = &errorResponse{
 		status: http.StatusServiceUnavailable, title: "upload failed", retry: 10,
 		text: i18n.Key("recipient.error.upload_failed"),

@@ -43,6 +43,8 @@ type uploadView struct {
 	Sender, SenderName string
 	Until              timeView
 	Limit              string
+	FileLimit          string // MaxFileBytes as text; empty unless it is below Limit
+	MaxFileBytes       int64
 	Uploader           string // the verified address, if any
 	Back               string // for a reply, the page of the files that were sent
 	Full, Verified     bool
@@ -102,6 +104,10 @@ func (g *Gateway) serveUploadPage(w http.ResponseWriter, r *http.Request, l link
 	view.PageNote = link.Instructions
 	view.Until = newTimeView(link.Expires, lang)
 	view.Limit = lang.Quota(link.MaxBytes)
+	if link.MaxFileBytes > 0 && link.MaxFileBytes < link.MaxBytes {
+		view.FileLimit = lang.Quota(link.MaxFileBytes)
+		view.MaxFileBytes = link.MaxFileBytes
+	}
 	view.Uploader = i18n.Printable(link.Uploader)
 	view.Verified = link.Uploader != ""
 	view.Full = link.Full
@@ -196,6 +202,8 @@ func uploadResponseFor(err error) *errorResponse {
 		return uploadTooLarge
 	case errors.Is(err, linktypes.ErrUploadRejected):
 		return uploadRejected
+	case errors.Is(err, linktypes.ErrUploadUnscannable):
+		return uploadUnscannable
 	case errors.Is(err, authz.ErrAccessDenied):
 		return linkInactive
 	}

@@ -29,6 +29,8 @@ import { isReadable, uploadResumably } from '../script/resumable'
   /** @param {Job} job @param {string} selector */
   const part = (job, selector) => /** @type {HTMLElement} */ (job.row.querySelector(selector))
   /** @param {Item} item */
+  const isOversized = ({ file }) => file.size > Number(form.dataset.maxFileBytes ?? Infinity)
+  /** @param {Item} item */
   const nameOf = ({ file, path }) => (path ? `${path}/${file.name}` : file.name)
   /** @param {Item} item */
   const storageKey = item => JSON.stringify([endpoint.slice(-20), nameOf(item), item.file.size, item.file.lastModified])
@@ -81,15 +83,24 @@ import { isReadable, uploadResumably } from '../script/resumable'
     )
   }
 
+  /** A proxy may have replaced the response. @param {string} json */
+  const problemCode = json => {
+    try {
+      return JSON.parse(json).code
+    } catch {}
+  }
+
   /** Returns the name of the text that describes the result. @param {Job} job */
   const upload = async job => {
+    if (isOversized(job)) return 'oversized'
     for (let failures = 0; failures < maxRetries && !job.stop.signal.aborted; failures++) {
       if (!(await isReadable(job.file))) return 'unreadable'
       try {
         await transfer(job, () => (failures = 0))
         return 'received'
       } catch (error) {
-        const { status } = /** @type {XMLHttpRequest} */ (error)
+        const { status, responseText } = /** @type {XMLHttpRequest} */ (error)
+        if (status === 422 && problemCode(responseText) === 'unscannable') return 'unscannable'
         const reason = { 401: 'denied', 403: 'denied', 413: 'large', 422: 'rejected' }[status]
         if (reason) return reason
       }
@@ -123,6 +134,10 @@ import { isReadable, uploadResumably } from '../script/resumable'
       part(job, 'bdi').textContent = nameOf(item)
       part(job, 'progress').ariaLabel = nameOf(item)
       part(job, 'button').onclick = () => remove(job)
+      if (isOversized(item)) {
+        part(job, 'p').textContent = text('oversized')
+        row.className = 'failed'
+      }
       pending.add(job)
       list.append(row)
     }

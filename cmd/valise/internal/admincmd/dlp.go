@@ -3,6 +3,7 @@ package admincmd
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
 	"github.com/valise-mail/valise/internal/format/units"
@@ -24,7 +25,9 @@ applies to existing links. URL is icap://HOST[:PORT]/SERVICE, or icaps:// for TL
 
 Before a change is saved, the scanner must pass a harmless file, and block a small
 and a large file with the test text. The large one has the size of --max-size.
-If the scanner misses that text in a ZIP file, all but plain text counts as unscannable.
+It then gets that text in several containers, such as ZIP, tar and mail. Encrypted
+files and all other containers count as unscannable. If the scanner misses the text
+in a ZIP file, so does all but plain text.
 Every change discards the stored verdicts. Omitted options keep their values.`,
 	Examples: `
 valise dlp --max-size 30MiB icaps://dlp.example.org/reqmod
@@ -68,7 +71,7 @@ valise dlp --off`,
 		if settings.Unscannable == "allow" {
 			unscannable = "allowed"
 		}
-		others := "those that the scanner reports as unreadable"
+		others := "encrypted files and containers other than " + strings.Join(settings.Containers, ", ")
 		if settings.TextOnly {
 			others = "all but plain text, since this scanner does not read documents or archives"
 		}
@@ -84,10 +87,10 @@ var scanTestCommand = cli.Spec[*call]{
 Sends a harmless file, and a small and a large marked file, from this node to its virus
 scanner and to the scanner for data loss prevention (DLP). It reports what happened to
 each, and fails unless exactly the marked files were blocked. The DLP scanner also gets
-a marked ZIP file.
+marked containers, such as a ZIP file.
 
 The mark for the virus scanner is the harmless EICAR test file, which may raise an alert
-there. The large file has the size of the scanner's stated limit, or 10 MiB for clamd.`,
+there. The large file has the size of the scanner's stated limit.`,
 	Examples: `
 valise scan test`,
 	Flags: (*call).DirAndJSONFlags,
@@ -110,8 +113,8 @@ func scannerTestPrinter(c *call) func(api.ScannerTest) error {
 		if t.Marked {
 			kind = "marked"
 		}
-		if t.Zipped {
-			kind += " ZIP"
+		if t.Container != "" {
+			kind += " " + t.Container
 		}
 		if t.Reason != "" {
 			result += " (" + t.Reason + ")"

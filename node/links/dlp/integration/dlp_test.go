@@ -14,7 +14,6 @@ import (
 	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/internal/testutil/icaptest"
 	"github.com/valise-mail/valise/internal/testutil/must"
-	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
@@ -226,7 +225,7 @@ func TestScannerMustPassItsTest(t *testing.T) {
 	} {
 		wantError(t, nodetest.ChangeDLP(t, ann.Node, test.request), test.want)
 	}
-	nodetest.WantEqual(t, "the settings", must.Value[api.DLP](t)(ann.Node.Admin().DLP(t.Context(), api.DLPRequest{}, nil)), api.DLP{})
+	nodetest.WantEqual(t, "the settings", must.Value[api.DLP](t)(ann.Node.Admin().DLP(t.Context(), api.DLPRequest{}, nil)).URL, "")
 
 	var results []string
 	must.Value[api.DLP](t)(ann.Node.Admin().DLP(t.Context(), api.DLPRequest{URL: scanner.URL, MaxSize: icaptest.Limit},
@@ -308,7 +307,9 @@ func TestRestoreServesNothingUnchecked(t *testing.T) {
 func TestICAPVirusScanner(t *testing.T) {
 	t.Parallel()
 	scanner, c := icaptest.Start(t), nodetest.Config(t)
-	c.Scan = node.ScanConfig{ICAP: scanner.URL, ICAPMethod: icap.RespMod, ICAPMaxSize: icaptest.Limit, Away: "fail-closed", Unfinished: "fail-closed"}
+	c.Scan.ICAP = scanner.URL
+	c.Scan.ICAPMaxSize = icaptest.Limit
+	c.Scan.Unfinished = "fail-closed"
 	ann := nodetest.NewEmployee(t, nodetest.InitAndStart(t, c), "ann")
 	store := func(text string) error {
 		_, err := ann.Node.Admin().Put(t.Context(), api.PutRequest{Account: ann.Address, Name: "a.doc"}, strings.NewReader(text))

@@ -3,13 +3,13 @@
 package mailservers
 
 import (
-	"bytes"
 	"net/http"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/valise-mail/valise/internal/testutil/samples"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -30,18 +30,30 @@ func TestClamdScansUploadsThroughLinks(t *testing.T) {
 	check(t, err)
 	endpoint := regexp.MustCompile(`/a/[^/]+/([^/]+)/.*`).ReplaceAllString(sent.Link, "/u/$1/files?path=reply.txt")
 
-	for status, content := range map[int][]byte{
-		http.StatusCreated:             []byte("clean"),
-		http.StatusUnprocessableEntity: append(random(1000), virus...),
+	deep := virus
+	for range 20 {
+		deep = samples.ZIP("inner.zip", deep)
+	}
+	for name, content := range map[string]string{
+		"clean":     "clean",
+		"infected":  string(random(1000)) + virus,
+		"too large": strings.Repeat("x", 9<<20) + virus,
+		// clamd replies "OK" to these two.
+		"too deep":  deep,
+		"encrypted": samples.EncryptedZIP("a.txt", "text"),
 	} {
-		r, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, bytes.NewReader(content))
+		status := http.StatusUnprocessableEntity
+		if name == "clean" {
+			status = http.StatusCreated
+		}
+		r, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint, strings.NewReader(content))
 		check(t, err)
 		r.Header.Set("Upload-Length", strconv.Itoa(len(content)))
 		resp, err := http.DefaultClient.Do(r)
 		check(t, err)
 		resp.Body.Close()
 		if resp.StatusCode != status {
-			t.Errorf("got status %d, want %d", resp.StatusCode, status)
+			t.Errorf("%s: got status %d, want %d", name, resp.StatusCode, status)
 		}
 	}
 	list, err := admin.Links(ctx, api.LinksRequest{Account: owner.Address})
