@@ -178,12 +178,22 @@ type Filter struct {
 
 // ScanConfig configures the virus scanner. Each node can use its own.
 type ScanConfig struct {
-	Clamd       string `toml:"clamd" comment:"The address of ClamAV's clamd: host:port, or unix:PATH. Uploads are sent to it unencrypted. If this and icap are empty, nothing is scanned."`
-	ICAP        string `toml:"icap" comment:"The URL of an ICAP service to use instead of clamd: icap://HOST[:PORT]/SERVICE, or icaps:// for TLS. Test it with \"valise scan test\"."`
-	ICAPMethod  string `toml:"icap-method" comment:"How files are submitted to that service: \"RESPMOD\" or \"REQMOD\"."`
-	ICAPMaxSize Size   `toml:"icap-max-size" comment:"The size up to which that service scans a file. It is required, because services silently pass larger files."`
-	Away        string `toml:"away" comment:"What happens while the scanner is unreachable: \"fail-closed\" rejects all attachments and files, and \"fail-open\" accepts them unscanned."`
-	Unfinished  string `toml:"unfinished" comment:"What happens to a file that cannot be scanned completely, because it exceeds icap-max-size, clamd's StreamMaxLength or another limit: \"fail-open\" accepts it, and \"fail-closed\" rejects it."`
+	Clamd        string `toml:"clamd" comment:"The address of ClamAV's clamd: host:port, or unix:PATH. Uploads are sent to it unencrypted. If this and icap are empty, nothing is scanned."`
+	ClamdMaxSize Size   `toml:"clamd-max-size" comment:"The size up to which clamd scans a file: the lower of its StreamMaxLength and MaxFileSize. It limits each file that is uploaded through a link."`
+	ICAP         string `toml:"icap" comment:"The URL of an ICAP service to use instead of clamd: icap://HOST[:PORT]/SERVICE, or icaps:// for TLS. Test it with \"valise scan test\"."`
+	ICAPMethod   string `toml:"icap-method" comment:"How files are submitted to that service: \"RESPMOD\" or \"REQMOD\"."`
+	ICAPMaxSize  Size   `toml:"icap-max-size" comment:"The size up to which that service scans a file. It is required, because services silently pass larger files."`
+	Away         string `toml:"away" comment:"What happens while the scanner is unreachable: \"fail-closed\" rejects all attachments and files, and \"fail-open\" accepts them unscanned."`
+	Unfinished   string `toml:"unfinished" comment:"What happens to a user's file or an attachment that cannot be scanned completely, because it exceeds icap-max-size, clamd's StreamMaxLength or another limit: \"fail-open\" accepts it, and \"fail-closed\" rejects it."`
+	LinkUploads  string `toml:"link-uploads" comment:"What happens to an outsider's upload through a link that cannot be scanned completely, also because it is encrypted or an unknown archive: \"fail-closed\" rejects it, and \"fail-open\" treats it like a user's file."`
+}
+
+// maxSize returns the stated limit of the scanner that is in use.
+func (c *ScanConfig) maxSize() int64 {
+	if c.ICAP != "" {
+		return int64(c.ICAPMaxSize)
+	}
+	return int64(c.ClamdMaxSize)
 }
 
 func (c *ScanConfig) isOn() bool { return c.Clamd != "" || c.ICAP != "" }
@@ -328,7 +338,10 @@ func DefaultConfig(base int) Config {
 		},
 		Backup: BackupConfig{Every: Duration(24 * time.Hour)},
 		// Away is the policy for an unreachable scanner, and Unfinished for a scan that could not be completed.
-		Scan:        ScanConfig{ICAPMethod: icap.RespMod, Away: failClosed, Unfinished: failOpen},
+		Scan: ScanConfig{
+			ClamdMaxSize: 25 << 20, // as in Debian's clamd.conf
+			ICAPMethod:   icap.RespMod, Away: failClosed, Unfinished: failOpen, LinkUploads: failClosed,
+		},
 		Replication: defaultReplication(),
 		Store: StoreConfig{
 			Reserve:          1 << 30,

@@ -25,6 +25,7 @@ var sharedKeys = []string{
 	"mail.threshold", "mail.never", "mail.always", "mail.internal", "mail.rule", "mail.intro", "mail.links", "mail.restore",
 	"mail.max-message", "mail.daily-messages", "mail.daily-recipients", "scan.clamd", "scan.away", "scan.unfinished",
 	"mail.attach-tags", "mail.link-tags", "scan.icap", "scan.icap-method", "scan.icap-max-size",
+	"scan.clamd-max-size", "scan.link-uploads",
 }
 
 // sharedSettings returns c's shared settings as TOML, or "" if all have their defaults.
@@ -162,7 +163,9 @@ func (c *Config) sharedDifferences(settings string) ([]string, error) {
 	}
 	if c.Scan.isOn() && other.Scan.isOn() { // each node may have its own scanner
 		own := c.Scan
-		own.Away, own.Unfinished = other.Scan.Away, other.Scan.Unfinished
+		own.Away = other.Scan.Away
+		own.Unfinished = other.Scan.Unfinished
+		own.LinkUploads = other.Scan.LinkUploads
 		other.Scan = own
 	}
 	keys, err := c.Differences(other)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/netio/icap"
 	"github.com/valise-mail/valise/internal/netio/netaddr"
 	"github.com/valise-mail/valise/internal/netio/objectstore"
 	"github.com/valise-mail/valise/mailgw"
@@ -227,7 +228,8 @@ func (c *Config) checkFoundAt() error {
 }
 
 func (c *ScanConfig) check() error {
-	for _, p := range []struct{ key, value string }{{"away", c.Away}, {"unfinished", c.Unfinished}} {
+	policies := []struct{ key, value string }{{"away", c.Away}, {"unfinished", c.Unfinished}, {"link-uploads", c.LinkUploads}}
+	for _, p := range policies {
 		if p.value != failOpen && p.value != failClosed {
 			return errhint.Add(fmt.Errorf("scan.%s: unknown value %q", p.key, p.value), `use "fail-open" or "fail-closed"`)
 		}
@@ -243,6 +245,10 @@ func (c *ScanConfig) check() error {
 	}
 	if c.Clamd == "" {
 		return nil
+	}
+	if c.ClamdMaxSize < icap.MinSizeLimit {
+		return errhint.Add(fmt.Errorf("scan.clamd-max-size must be at least %d KiB", icap.MinSizeLimit>>10),
+			"use the lower of StreamMaxLength and MaxFileSize in clamd.conf")
 	}
 	if err := checkClamdAddr(c.Clamd); err != nil {
 		return errhint.Add(fmt.Errorf("scan.clamd %q: %w", c.Clamd, err),

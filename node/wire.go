@@ -136,6 +136,7 @@ func (n *Node) wireStorage(c Config) {
 				AllowIfUnavailable: c.Scan.Away == failOpen,
 				AllowIfIncomplete:  c.Scan.Unfinished == failOpen,
 				MaxSize:            c.Scan.maxSize(),
+				RelaxesLinkUploads: c.Scan.LinkUploads == failOpen,
 			},
 			SpoolDir:       c.spoolDir(),
 			Dial:           n.dialReadOnly,
