@@ -13,6 +13,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
@@ -28,6 +29,9 @@ type Target struct {
 	Name     string
 	Existing *drivetree.Entry
 }
+
+// ErrTargetMoved means that a Target has moved to another drive since its content was encrypted. The content must be sent again.
+var ErrTargetMoved = errkind.Errorf(errkind.Unavailable, "it was moved during the upload: try again")
 
 // CurrentRoot returns the content of the existing file, or cid.Undef.
 func (t Target) CurrentRoot() cid.Cid {

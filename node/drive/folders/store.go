@@ -183,7 +183,7 @@ func (nv *newVersion) commit(tx *replication.Tx) error {
 		return err
 	}
 	if !slices.Contains(drivetree.Enclosing(tx, t.DriveID), nv.driveID) { // a subfolder may have got members meanwhile
-		return fmt.Errorf("%q: %w: its folder is now in a different drive", r.Path, api.ErrChanged)
+		return fmt.Errorf("%q: %w", t.Name, driveview.ErrTargetMoved)
 	}
 	if err := chargeQuota(tx, t.DriveID, nv.uploaded.Content.Root); err != nil {
 		return err

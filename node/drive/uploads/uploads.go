@@ -243,16 +243,20 @@ func (u *Uploads) Append(
 
 var errPieceLost = errkind.Errorf(errkind.Unavailable, "the data received so far is damaged: start the upload again")
 
-// discardIfLost returns err, unless it means that a piece of the upload is lost. No later request could complete such
-// an upload, so it is discarded. A client that retries finds it gone, and starts again.
+// discardIfLost returns err, and first discards the upload if no later request could complete it: a piece is lost, or its pieces
+// were encrypted for a drive that the destination has left. A client that retries finds it gone, and starts again.
 func (u *Uploads) discardIfLost(ctx context.Context, upload filerecords.Incoming, err error) error {
-	if !errors.Is(err, errkind.ErrDamaged) {
+	isDamaged := errors.Is(err, errkind.ErrDamaged)
+	if !isDamaged && !errors.Is(err, driveview.ErrTargetMoved) {
 		return err
 	}
 	if err := blobs.DropUpload(ctx, u.Cluster.Ledger, u.Cluster.Ledger, upload.Account, upload.ID); err != nil {
-		return fmt.Errorf("discard a damaged upload: %w", err)
+		return fmt.Errorf("discard an upload that cannot be completed: %w", err)
 	}
-	return errPieceLost
+	if isDamaged {
+		return errPieceLost
+	}
+	return err
 }
 
 // receivePart stores the body of one request as pieces, and updates upload after each.
