@@ -282,7 +282,7 @@ func TestUploadDuringRemovalUsesNewKey(t *testing.T) {
 		}
 		return secondHalf.Read(p)
 	}))
-	if _, _, err := berlin.Folders.Replace(t.Context(), berlin.Operator(), id, first.IDs[0], "text/plain", replacing, false /* force */); err != nil {
+	if _, _, err := berlin.Folders.Replace(t.Context(), berlin.Operator(), id, first.IDs[0], "text/plain", replacing); err != nil {
 		t.Fatal(err)
 	}
 	completedShare, err := berlin.Links.Share(t.Context(), pendingShare)

@@ -154,7 +154,7 @@ func (a Admin) putVersion(
 	if err != nil {
 		return api.PutDone{}, err
 	}
-	file, uploaded, err := a.Folders.Replace(ctx, conditional, account, target.File, mediaTypeOf(r.Name), content, true)
+	file, uploaded, err := a.Folders.Replace(ctx, conditional, account, target.File, mediaTypeOf(r.Name), content)
 	if err != nil {
 		return api.PutDone{}, err
 	}
@@ -166,7 +166,7 @@ func (a Admin) putVersion(
 	}
 	if r.Everywhere {
 		for _, other := range target.SameContentFiles {
-			_, err := a.Folders.addVersion(ctx, a.Operator, account, other, &uploaded, true)
+			_, err := a.Folders.addVersion(ctx, a.Operator, account, other, &uploaded)
 			if err == nil {
 				err = a.Folders.Links.UpdatePinned(ctx, account, other, uploaded.Content.Root)
 			}
@@ -190,7 +190,7 @@ func (a Admin) putVersion(
 // Replace stores content as the newest version of one of the account's files. Unlike the versions that Store adds, it
 // is never pruned.
 func (f *Folders) Replace(
-	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, mediaType string, content io.Reader, force bool,
+	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, mediaType string, content io.Reader,
 ) (file filerecords.File, uploaded blobs.PlacedContent, err error) {
 	err = f.Cluster.ViewFresh(ctx, filerecords.ErrNoFile, func(tx *replication.Tx) (err error) {
 		file, _, err = ownFile(tx, account, id)
@@ -203,24 +203,23 @@ func (f *Folders) Replace(
 	if err != nil {
 		return file, uploaded, err
 	}
-	file, err = f.addVersion(ctx, actor, account, id, &uploaded, force)
+	file, err = f.addVersion(ctx, actor, account, id, &uploaded)
 	if err == nil {
 		f.Blobs.CountUnrecorded(account, -uploaded.Content.Size)
 	}
 	return file, uploaded, err
 }
 
-// addVersion makes uploaded content the newest version of a file. One upload can be added to several files. With force, an
-// operator overrides a lock.
+// addVersion makes uploaded content the newest version of a file. One upload can be added to several files.
 func (f *Folders) addVersion(
-	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, uploaded *blobs.PlacedContent, force bool,
+	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, uploaded *blobs.PlacedContent,
 ) (file filerecords.File, err error) {
 	now := f.Cluster.Now()
 	err = f.record(ctx, account, account, uploaded, func(tx *replication.Tx) (err error) {
 		if err := cmp.Or(actor.Session.Check(tx), checkNotClosed(tx, actor, id, drivetree.Write)); err != nil {
 			return err
 		}
-		if force && actor.By == "" {
+		if actor.By == "" { // no lock delays an operator's correction
 			if err := drivetree.OverrideLocks(tx, id, now); err != nil {
 				return err
 			}

@@ -81,7 +81,7 @@ func TestDeleteFileSpansTransactions(t *testing.T) {
 		}
 	}
 	for i := range blobs.DeleteBatchSize + 5 {
-		if _, _, err := n.Folders.Replace(t.Context(), n.Operator(), id, shared.IDs[0], "", strings.NewReader(fmt.Sprint(i)), false /* force */); err != nil {
+		if _, _, err := n.Folders.Replace(t.Context(), n.Operator(), id, shared.IDs[0], "", strings.NewReader(fmt.Sprint(i))); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -184,10 +184,20 @@ func TestBothAreToldWhenLosingAccessEndsALock(t *testing.T) {
 	}
 }
 
-func TestOperatorOverridesALockOnlyByForce(t *testing.T) {
-	for name, do := range map[string]func(o *drawingOffice, file string, force bool) error{
-		"delete": func(o *drawingOffice, file string, force bool) error {
-			_, err := o.Admin().Delete(o.t.Context(), api.DeleteRequest{Account: o.ann.Address, File: file, Force: force})
+func TestHolderIsToldOfAnOperatorsChange(t *testing.T) {
+	for name, change := range map[string]func(o *drawingOffice, file string) error{
+		"delete": func(o *drawingOffice, file string) error {
+			request := api.DeleteRequest{Account: o.ann.Address, File: file}
+			_, err := o.Admin().Delete(o.t.Context(), request)
+			if !errors.Is(err, errkind.Locked) || !strings.Contains(err.Error(), o.bob.Address) {
+				o.t.Fatalf("without force: %v", err)
+			}
+			request.Force = true
+			_, err = o.Admin().Delete(o.t.Context(), request)
+			return err
+		},
+		"replace": func(o *drawingOffice, file string) error {
+			_, err := o.Admin().Put(o.t.Context(), api.PutRequest{Account: o.ann.Address, Replace: file}, strings.NewReader("corrected"))
 			return err
 		},
 	} {
@@ -197,11 +207,7 @@ func TestOperatorOverridesALockOnlyByForce(t *testing.T) {
 			file := o.ann.Save("", "deck.dwg", "Ann's own").ID
 			o.ann.ShareFile(file, o.bob, "write")
 			must.Value[api.FileLock](t)(o.bob.Lock(t.Context(), file, byHand))
-
-			if err := do(o, file, false); !errors.Is(err, errkind.Locked) || !strings.Contains(err.Error(), o.bob.Address) {
-				t.Fatalf("without force: %v", err)
-			}
-			must.OK(t, do(o, file, true))
+			must.OK(t, change(o, file))
 			awaitMail(lockEnded)
 		})
 	}

@@ -91,7 +91,7 @@ func TestLandingPageListsServedVersions(t *testing.T) {
 		}
 
 		// Replace the first file (5 bytes become 12) and delete the second.
-		if _, _, err := n.Folders.Replace(t.Context(), n.Operator(), id, shared.IDs[0], "", strings.NewReader("hello, world"), false /* force */); err != nil {
+		if _, _, err := n.Folders.Replace(t.Context(), n.Operator(), id, shared.IDs[0], "", strings.NewReader("hello, world")); err != nil {
 			t.Fatal(err)
 		}
 		err = n.Cluster.Ledger.Update(t.Context(), func(tx *replication.Tx) error {

@@ -49,7 +49,7 @@ func withdraw(e nodetest.Employee, link links.Shared, query string) error {
 }
 
 func correct(e nodetest.Employee, file authz.FileID) {
-	_, _, err := e.Node.Folders.Replace(e.T.Context(), e.Node.Operator(), e.ID, file, "", strings.NewReader("corrected"), false /* force */)
+	_, _, err := e.Node.Folders.Replace(e.T.Context(), e.Node.Operator(), e.ID, file, "", strings.NewReader("corrected"))
 	must.OK(e.T, err)
 }
 
