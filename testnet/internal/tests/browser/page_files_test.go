@@ -189,6 +189,15 @@ func TestFilesAreLockedAndUnlockedInTheList(t *testing.T) {
 	u.eventually(pageAddress, holder)
 	u.click("Actions for deck.dwg", "Unlock")
 	u.eventually("", holder)
+
+	// A change that a lock is in the way of offers to break it.
+	pier := u.put(otherDrive, "Team/Bridge/pier.dwg", "b")
+	must.Value[api.FileLock](t)(otherDrive.Lock(u.ctx, pier.ID, api.LockRequest{}))
+	u.click("Actions for Bridge", "Delete")
+	u.WaitForText("Team/Bridge/pier.dwg")
+	u.Screenshot("break-locks-first")
+	u.click("Break lock")
+	u.waitForRows("deck.dwg")
 }
 
 // The page shows another user's changes to a shared folder without being reloaded.
