@@ -43,12 +43,7 @@ func (c *Cluster) isTooOld(m Member) bool {
 		return false
 	}
 	report, _ := c.Contacts.ReportOf(m.ID)
-	if report.Release != "" {
-		return release.IsTooOld(report.Release)
-	}
-	// Release 0.5.0 does not report its name, but its full nodes are the first to report Indexing. For a blocks-only
-	// node, the leader updates the record.
-	return report.Indexing == nil
+	return report.Release == "" || release.IsTooOld(report.Release) // releases before 0.6.0 report no name
 }
 
 // refuseOldMembers makes the network and the ledger treat the members that are too old as down.
