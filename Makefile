@@ -182,7 +182,7 @@ race-clusters: # whole clusters with concurrent users and faults
 	VALISE_SCALE=6000 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -run '^TestSyncConvergesUnderRandomFaults$$' $(SUITES)/sync
 
 # The releases that tests run: the previous one, and one that is refused.
-RELEASES := 721a529ce a680b83df
+RELEASES := a680b83df 65eb3bff3
 precompile: # fills the build cache for the upgrade tests and the Windows test
 	for release in $(RELEASES); do \
 		(cd "$$(sh scripts/released.sh $$release)" && $(GO) list -buildvcs=false -export ./cmd/valise >/dev/null) || exit; \

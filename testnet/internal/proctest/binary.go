@@ -11,7 +11,7 @@ import (
 )
 
 // LatestRelease is the commit of the newest release.
-const LatestRelease = "a680b83df"
+const LatestRelease = "65eb3bff3"
 
 // Binary returns the path of the valise binary built from this source. All tests share it, because linking is slow.
 // VALISE_TEST_BINARY selects another binary, and VALISE_TEST_RELEASE a released commit, for example

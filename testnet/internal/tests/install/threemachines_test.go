@@ -110,10 +110,8 @@ func TestThreeMachineDeployment(t *testing.T) {
 	s.phone.Type("input[name=address]", "boss@example.internal")
 	s.phone.Type("input[name=password]", "four words of mine\n")
 	s.phone.WaitForText("Contact:")
-	// The previous release has exported the keys, so that file does not survive the removal.
-	s.expectHealth(berlin, "after the removal", "the keys have changed", "failure backup")
-	berlin.mustRun("valise backup keys --passphrase /tmp/passphrase /var/backups/valise/keys-2.age")
-	s.expectHealth(berlin, "new keys", "only two voters", "ok backup")
+	// The keys file that the previous release has exported survives the removal.
+	s.expectHealth(berlin, "after the removal", "only two voters", "")
 
 	stop()
 	must.OK(t, <-sendErr)

@@ -4,11 +4,35 @@ package upgrade
 
 import (
 	"archive/tar"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"os"
 	"path/filepath"
+	"testing"
+
+	"github.com/valise-mail/valise/internal/base/release"
+	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
+
+// goldenArchives returns the archives in a folder of testdata/golden.
+func goldenArchives(t *testing.T, folder string) []string {
+	t.Helper()
+	archives, err := filepath.Glob(proctest.Testdata(filepath.Join("golden", folder, "*.tar.gz")))
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no golden archives: %v", err)
+	}
+	return archives
+}
+
+// archiveToWrite returns the name of the tested release's archive in a folder of VALISE_WRITE_GOLDEN, or "" if that is not set.
+func archiveToWrite(folder string) string {
+	dir := os.Getenv("VALISE_WRITE_GOLDEN")
+	if dir == "" {
+		return ""
+	}
+	return filepath.Join(dir, folder, cmp.Or(os.Getenv("VALISE_TEST_RELEASE"), release.Version)+".tar.gz")
+}
 
 // pack writes dir to a .tar.gz archive, without the killed node's admin socket.
 func pack(archive, dir string) error {

@@ -43,21 +43,17 @@ func TestOpensGoldenArchives(t *testing.T) {
 	defer cancel()
 	currentArchive := filepath.Join(t.TempDir(), release.Version+".tar.gz")
 	writeFixture(t, ctx, currentArchive)
-	if dir := os.Getenv("VALISE_WRITE_GOLDEN"); dir != "" {
+	if archive := archiveToWrite(""); archive != "" {
 		data, err := os.ReadFile(currentArchive)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, filepath.Base(currentArchive)), data, 0o644); err != nil {
+		if err := os.WriteFile(archive, data, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	releasedArchives, err := filepath.Glob(proctest.Testdata("golden/*.tar.gz"))
-	if err != nil || len(releasedArchives) == 0 {
-		t.Fatalf("no golden archives: %v", err)
-	}
-	for _, name := range append(releasedArchives, currentArchive) {
+	for _, name := range append(goldenArchives(t, ""), currentArchive) {
 		t.Run(filepath.Base(filepath.Dir(name))+"/"+filepath.Base(name), func(t *testing.T) { checkArchive(t, ctx, name) })
 	}
 }
@@ -74,7 +70,7 @@ func writeFixture(t *testing.T, ctx context.Context, archive string) {
 		"--next-hop", fixtureNextHop, "--tls", "none", "--user", fixtureUser, user.Address)
 
 	fixture := proctest.Fixture{
-		Program:  release.Version,
+		Program:  cluster.Status(t, ctx, 0).Program,
 		Address:  user.Address,
 		Password: user.Password,
 		NextHop:  fixtureNextHop,

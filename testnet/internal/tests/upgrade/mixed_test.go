@@ -7,10 +7,8 @@ import (
 	"context"
 	"crypto/rand"
 	"net/http"
-	"strings"
 	"testing"
 
-	"github.com/valise-mail/valise/internal/testutil/icaptest"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
@@ -48,7 +46,6 @@ func TestMixedCluster(t *testing.T) {
 				c.checkWritesAndReads(t, ctx)
 			}
 			c.checkRevocations(t, ctx)
-			c.checkNewRulesWait(t, ctx, phase.upgrade)
 			c.checkRepair(t, ctx, phase.minority)
 		})
 		if !passed {
@@ -98,19 +95,6 @@ func (c *mixedCluster) checkWritesAndReads(t *testing.T, ctx context.Context) {
 		}
 	}
 	must.OK(t, c.VerifyFiles(ctx))
-}
-
-// checkNewRulesWait checks that data loss prevention and a second factor cannot be required while an old node would ignore them.
-func (c *mixedCluster) checkNewRulesWait(t *testing.T, ctx context.Context, upgraded int) {
-	request := api.DLPRequest{URL: icaptest.Start(t).URL, MaxSize: icaptest.Limit}
-	_, err := c.admin(upgraded).DLP(ctx, request, func(api.ScannerTest) error { return nil })
-	if err == nil || !strings.Contains(err.Error(), api.ErrUpgradePending.Error()) {
-		t.Errorf("turning on DLP: got %v, want %v", err, api.ErrUpgradePending)
-	}
-	_, err = c.admin(upgraded).LoginPolicy(ctx, api.LoginPolicy{Require: "second-factor"})
-	if err == nil || !strings.Contains(err.Error(), api.ErrUpgradePending.Error()) {
-		t.Errorf("requiring a second factor: got %v, want %v", err, api.ErrUpgradePending)
-	}
 }
 
 // checkRevocations revokes a link through each node. Repeating that must soon name no node as unconfirmed.

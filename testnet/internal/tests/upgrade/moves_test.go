@@ -17,18 +17,17 @@ import (
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-// Release 0.5.0 moved a file between drives by copying it, and made its links serve that copy as it was then.
+// Release 0.5.0 moved a file between drives by copying it, and made its links serve that copy as it was then. In the archive,
+// Ann has linked offer.txt and the folder Plans, and has then moved both to Team, where Bob has edited the files. She also
+// shares Board with him.
 func TestLinksThatFollowedAMoveKeepWorking(t *testing.T) {
 	t.Parallel()
-	released, current := proctest.BinaryOf(t, proctest.LatestRelease), proctest.Binary(t)
+	proctest.Binary(t) // the timeout starts after the build
 	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
 	defer cancel()
-	o := newOffice(t, ctx, proctest.StartWith(t, ctx, released, nil, []string{"berlin"}, 1))
-	file, inFolder := o.link(o.store("offer.txt").ID), o.store("Plans/roof.txt")
-	folder := o.link(inFolder.Parent)
-	o.asAnn("folder", "share", "Team", "--with", bob)
-	o.asAnn("folder", "share", "Board", "--with", bob)
-	o.asAnn("mv", "offer.txt", "Plans", "Team")
+	c, fixture := proctest.StartFixture(t, ctx, proctest.Testdata("golden/moves/a680b83df.tar.gz"))
+	o := officeOf(t, ctx, c)
+	file, folder := fixture.Files[0].Link, fixture.Files[1].Link
 
 	editAndCheck := func(when, dir string) {
 		t.Helper()
@@ -42,8 +41,6 @@ func TestLinksThatFollowedAMoveKeepWorking(t *testing.T) {
 			t.Errorf("%s, the folder's link does not serve the files that it had at the move", when)
 		}
 	}
-	editAndCheck("before the upgrade", "Team")
-	o.restart(0, current)
 	waitForFormat(t, ctx, o.Cluster, replication.NewestFormat, 0)
 	editAndCheck("after the upgrade", "Team")
 	o.asAnn("mv", "Team/offer.txt", "Team/Plans", "Board")

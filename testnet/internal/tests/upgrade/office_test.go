@@ -33,13 +33,17 @@ type office struct {
 	target, keysFile, journalFile string
 }
 
-// newOffice adds Ann and Bob, exports the keys, and configures a journal file.
-func newOffice(t *testing.T, ctx context.Context, c *proctest.Cluster) *office {
-	o := &office{
+func officeOf(t *testing.T, ctx context.Context, c *proctest.Cluster) *office {
+	return &office{
 		Cluster: c, t: t, ctx: ctx, drives: map[string]*driveapi.Client{},
 		target: filepath.Join(c.LogDir, "backup"), keysFile: filepath.Join(c.LogDir, "keys.age"),
 		journalFile: filepath.Join(c.LogDir, "journal"),
 	}
+}
+
+// newOffice adds Ann and Bob, exports the keys, and configures a journal file.
+func newOffice(t *testing.T, ctx context.Context, c *proctest.Cluster) *office {
+	o := officeOf(t, ctx, c)
 	o.AddUser(t, ctx, ann)
 	o.AddUser(t, ctx, bob)
 	o.Run(t, ctx, fixturePassphrase, c.Binary, "backup", "keys", "--dir", c.Daemons[0].Dir, o.keysFile)
@@ -142,5 +146,5 @@ func (o *office) restore(t *testing.T, binary string, flags ...string) (restored
 	c.Register(t, "restored", &proctest.Daemon{Dir: dir, Binary: binary})
 	c.StartNode(t, 0)
 	c.WaitReady(t, o.ctx)
-	return &office{Cluster: c, t: t, ctx: o.ctx, drives: map[string]*driveapi.Client{}}, output
+	return officeOf(t, o.ctx, c), output
 }

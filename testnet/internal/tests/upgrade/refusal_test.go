@@ -20,7 +20,7 @@ import (
 	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-const tooOldRelease = "721a529ce" // 0.4.0
+const tooOldRelease = "a680b83df" // 0.5.0
 
 // An operator skips a release, and restarts the nodes one by one although prepare-restart waits.
 func TestOlderReleaseIsRefused(t *testing.T) {
@@ -34,14 +34,14 @@ func TestOlderReleaseIsRefused(t *testing.T) {
 	depot.Register(t, "depot", &proctest.Daemon{Dir: joinBlocksOnly(t, ctx, c, old), Binary: old})
 	depot.StartNode(t, 0)
 
-	if reason := firstReasonToWait(t, ctx, current, c.Daemons[0].Dir); !strings.Contains(reason, "runs Valise 0.4.0, which is too old") {
+	if reason := firstReasonToWait(t, ctx, current, c.Daemons[0].Dir); !strings.Contains(reason, "runs Valise 0.5.0, which is too old") {
 		t.Errorf("prepare-restart: got %q, want it to wait for an old node", reason)
 	}
 
 	// One upgraded node stays alone, and does not stop the others.
 	restartWith(t, c, 0, current)
 	waitForRefusal(t, ctx, c, "paris-2")
-	waitForFormat(t, ctx, c, replication.PreviousFormat, 1, 2)
+	waitForFormat(t, ctx, c, replication.PreviousFormat-1, 1, 2)
 	c.SendRandom(t, ctx, 1, user, "old majority.bin", 1<<20)
 	if c.Status(t, ctx, 0).Ledger.Quorum {
 		t.Error("the upgraded node has a quorum with old ones")
@@ -49,9 +49,11 @@ func TestOlderReleaseIsRefused(t *testing.T) {
 
 	restartWith(t, c, 1, current)
 	waitForFormat(t, ctx, c, replication.PreviousFormat, 0, 1)
-	waitForRefusal(t, ctx, c, "rome-3")
 	waitForRefusal(t, ctx, c, "depot")
-	c.WaitStatus(t, ctx, 2, "to have no quorum", func(s api.Status) bool { return !s.Ledger.Quorum })
+	must.OK(t, c.Wait(ctx, "the old node to lose its quorum", func() (bool, error) {
+		s, err := api.Dial(c.Daemons[2].Dir).Status(ctx)
+		return err != nil || !s.Ledger.Quorum, nil // it stops if it learns that the ledger's format has risen
+	}))
 	c.SendRandom(t, ctx, 0, user, "new majority.bin", 1<<20)
 
 	join := exec.CommandContext(ctx, old, "join", "--dir", t.TempDir(), "--listen-base", strconv.Itoa(proctest.FreePorts(t)))
@@ -60,8 +62,10 @@ func TestOlderReleaseIsRefused(t *testing.T) {
 		t.Errorf("joining: got %v, want a refusal that names the release:\n%s", err, out)
 	}
 
-	// The previous release is admitted, although the member records still name 0.4.0.
-	restartWith(t, c, 2, previous)
+	// The previous release is admitted, although the member records still name 0.5.0.
+	c.KillNodes(2)
+	c.Daemons[2].Binary = previous
+	c.StartNode(t, 2)
 	restartWith(t, depot, 0, previous)
 	waitForFormat(t, ctx, c, replication.PreviousFormat, 0, 1, 2)
 	c.WaitStatus(t, ctx, 0, "to reach all nodes", func(s api.Status) bool {

@@ -15,158 +15,209 @@ import (
 
 // An access exists when the backup is made, and is removed afterwards.
 type access struct {
-	remove func(*office) // nil if it must survive the restore
-	exists func(*office) bool
+	grant  func(*office) subject
+	remove func(*office, subject) // nil if it must survive the restore
+	exists func(*office, subject) bool
 }
 
-// accesses has a function that grants each of them.
-var accesses = map[string]func(o *office) access{
-	"untouched link": func(o *office) access { return linkAccess(o.link(o.store("kept.txt").ID), "kept.txt", nil) },
-	"untouched folder link": func(o *office) access {
-		return linkAccess(o.link(o.store("Kept/a.txt").Parent), "a.txt", nil)
-	},
-	"untouched member": func(o *office) access { return teamAccess(o, "Lasting", bob, nil) },
-	"untouched credentials": func(o *office) access {
-		address := o.AddUser(o.t, o.ctx, "careful@example.org").Address
-		o.drive(address)
-		return access{exists: func(o *office) bool {
-			status := o.account(address)
+// A subject identifies a granted access. The golden archives store it.
+type subject struct {
+	ID      string `json:",omitempty"` // of a file or folder
+	Link    string `json:",omitempty"`
+	Text    string `json:",omitempty"` // what the link serves
+	Path    string `json:",omitempty"` // of a file that Bob can read
+	Address string `json:",omitempty"`
+}
+
+// accesses has every kind by its name, which the golden archives store too.
+var accesses = map[string]access{
+	"untouched link":        {grant: fileLink("kept.txt"), exists: linkWorks},
+	"untouched folder link": {grant: folderLink("Kept/a.txt"), exists: linkWorks},
+	"untouched member":      {grant: teamFolder("Lasting", bob), exists: bobReads},
+	"untouched credentials": {
+		grant: func(o *office) subject {
+			s := newUser("careful@example.org")(o)
+			o.drive(s.Address)
+			return s
+		},
+		exists: func(o *office, s subject) bool {
+			status := o.account(s.Address)
 			return status.Password && status.AppPasswords == 1
-		}}
+		},
 	},
 
-	"revoked link": func(o *office) access {
-		link := o.link(o.store("revoked.txt").ID)
-		return linkAccess(link, "revoked.txt", func(o *office) { o.admin("revoke", link) })
+	"revoked link": {
+		grant:  fileLink("revoked.txt"),
+		remove: func(o *office, s subject) { o.admin("revoke", s.Link) },
+		exists: linkWorks,
 	},
-	"link without a password": func(o *office) access {
-		link := o.link(o.store("protected.txt").ID)
-		file := filepath.Join(o.t.TempDir(), "password")
-		must.OK(o.t, os.WriteFile(file, []byte(fixturePassphrase), 0o600))
-		return linkAccess(link, "protected.txt", func(o *office) { o.asAnn("edit-link", "--password-file", file, link) })
+	"link without a password": {
+		grant: fileLink("protected.txt"),
+		remove: func(o *office, s subject) {
+			file := filepath.Join(o.t.TempDir(), "password")
+			must.OK(o.t, os.WriteFile(file, []byte(fixturePassphrase), 0o600))
+			o.asAnn("edit-link", "--password-file", file, s.Link)
+		},
+		exists: linkWorks,
 	},
-	"link to a file in the trash": func(o *office) access {
-		id := o.store("trashed.txt").ID
-		return linkAccess(o.link(id), "trashed.txt", func(o *office) { o.apply(api.DriveStep{Delete: id}) })
+	"link to a file in the trash":   {grant: fileLink("trashed.txt"), remove: moveToTrash, exists: linkWorks},
+	"link to a folder in the trash": {grant: folderLink("Old/trashed.txt"), remove: moveToTrash, exists: linkWorks},
+	"file that left a linked folder": {
+		grant:  folderLink("Linked/moved.txt"),
+		remove: func(o *office, _ subject) { o.asAnn("mv", "Linked/moved.txt", "moved.txt") },
+		exists: linkWorks,
 	},
-	"link to a folder in the trash": func(o *office) access {
-		id := o.store("Old/trashed.txt").Parent
-		return linkAccess(o.link(id), "trashed.txt", func(o *office) { o.apply(api.DriveStep{Delete: id}) })
+	"withdrawn version": {
+		grant: func(o *office) subject {
+			first := o.Put(o.t, o.ctx, testnet.User{Address: ann}, "wrong.txt", []byte("a secret"))
+			return subject{ID: first.File, Link: first.Link, Text: "a secret"}
+		},
+		remove: func(o *office, s subject) {
+			o.Put(o.t, o.ctx, testnet.User{Address: ann}, "wrong.txt", []byte("corrected"), "--replace", s.ID)
+			o.admin("revoke --as-sent", s.Link)
+		},
+		exists: linkWorks,
 	},
-	"file that left a linked folder": func(o *office) access {
-		file := o.store("Linked/moved.txt")
-		return linkAccess(o.link(file.Parent), file.Name, func(o *office) {
-			o.apply(api.DriveStep{Move: file.ID, In: api.DriveTop, Name: file.Name})
-		})
-	},
-	"withdrawn version": func(o *office) access {
-		user := testnet.User{Address: ann}
-		first := o.Put(o.t, o.ctx, user, "wrong.txt", []byte("a secret"))
-		return linkAccess(first.Link, "a secret", func(o *office) {
-			o.Put(o.t, o.ctx, user, "wrong.txt", []byte("corrected"), "--replace", first.File)
-			o.admin("revoke --as-sent", first.Link)
-		})
-	},
-	"deleted file": func(o *office) access {
-		id := o.store("deleted.txt").ID
-		return access{
-			remove: func(o *office) { o.admin("delete --yes --account "+ann, id) },
-			exists: func(o *office) bool {
-				return strings.Contains(o.admin("files --account "+ann), id) || o.canRead(ann, "deleted.txt")
-			},
-		}
+	"deleted file": {
+		grant:  func(o *office) subject { return subject{ID: o.store("deleted.txt").ID} },
+		remove: func(o *office, s subject) { o.admin("delete --yes --account "+ann, s.ID) },
+		exists: func(o *office, s subject) bool {
+			return strings.Contains(o.admin("files --account "+ann), s.ID) || o.canRead(ann, "deleted.txt")
+		},
 	},
 
-	"removed member": func(o *office) access {
-		return teamAccess(o, "Team", bob, func(o *office) { o.asAnn("folder", "members", "Team", bob, "none") })
+	"removed member": {
+		grant:  teamFolder("Team", bob),
+		remove: func(o *office, _ subject) { o.asAnn("folder", "members", "Team", bob, "none") },
+		exists: bobReads,
 	},
-	"editor": func(o *office) access {
-		teamAccess(o, "Edited", bob, nil)
-		o.asAnn("folder", "members", "Edited", bob, "write")
-		return access{
-			remove: func(o *office) { o.asAnn("folder", "members", "Edited", bob, "read") },
-			exists: func(o *office) bool {
-				_, err := o.drive(bob).BatchUpdate(o.ctx, api.DriveStep{Make: "Edited/" + rand.Text()})
-				return err == nil
-			},
-		}
+	"editor": {
+		grant: func(o *office) subject {
+			s := teamFolder("Edited", bob)(o)
+			o.asAnn("folder", "members", "Edited", bob, "write")
+			return s
+		},
+		remove: func(o *office, _ subject) { o.asAnn("folder", "members", "Edited", bob, "read") },
+		exists: func(o *office, _ subject) bool {
+			_, err := o.drive(bob).BatchUpdate(o.ctx, api.DriveStep{Make: "Edited/" + rand.Text()})
+			return err == nil
+		},
 	},
-	"member of a group": func(o *office) access {
-		o.admin("group --add "+ann+","+bob, "Sales")
-		return teamAccess(o, "Offers", "Sales", func(o *office) { o.admin("group --remove "+bob, "Sales") })
+	"member of a group": {
+		grant: func(o *office) subject {
+			o.admin("group --add "+ann+","+bob, "Sales")
+			return teamFolder("Offers", "Sales")(o)
+		},
+		remove: func(o *office, _ subject) { o.admin("group --remove "+bob, "Sales") },
+		exists: bobReads,
 	},
-	"deleted group": func(o *office) access {
-		o.admin("group --add "+bob, "Interns")
-		return teamAccess(o, "Training", "Interns", func(o *office) { o.admin("group --delete --yes", "Interns") })
+	"deleted group": {
+		grant: func(o *office) subject {
+			o.admin("group --add "+bob, "Interns")
+			return teamFolder("Training", "Interns")(o)
+		},
+		remove: func(o *office, _ subject) { o.admin("group --delete --yes", "Interns") },
+		exists: bobReads,
 	},
-	"file that left a shared folder": func(o *office) access {
-		return teamAccess(o, "Drafts", bob, func(o *office) { o.asAnn("mv", "Drafts/file.txt", "draft.txt") })
+	"file that left a shared folder": {
+		grant:  teamFolder("Drafts", bob),
+		remove: func(o *office, s subject) { o.asAnn("mv", s.Path, "draft.txt") },
+		exists: bobReads,
 	},
-	"restricted subfolder": func(o *office) access {
-		teamAccess(o, "Staff", bob, nil)
-		o.store("Staff/Salaries/pay.txt")
-		return access{
-			remove: func(o *office) { o.asAnn("folder", "share", "--restrict", "Staff/Salaries") },
-			exists: func(o *office) bool { return o.canRead(bob, "Staff/Salaries/pay.txt") },
-		}
+	"restricted subfolder": {
+		grant: func(o *office) subject {
+			teamFolder("Staff", bob)(o)
+			o.store("Staff/Salaries/pay.txt")
+			return subject{Path: "Staff/Salaries/pay.txt"}
+		},
+		remove: func(o *office, _ subject) { o.asAnn("folder", "share", "--restrict", "Staff/Salaries") },
+		exists: bobReads,
 	},
 
-	"role": func(o *office) access {
-		o.admin("account role", bob, "auditor")
-		return access{
-			remove: func(o *office) { o.admin("account role", bob, "none") },
-			exists: func(o *office) bool { return o.account(bob).AdminRoles == "auditor" },
-		}
+	"role": {
+		grant: func(o *office) subject {
+			o.admin("account role", bob, "auditor")
+			return subject{Address: bob}
+		},
+		remove: func(o *office, s subject) { o.admin("account role", s.Address, "none") },
+		exists: func(o *office, s subject) bool { return o.account(s.Address).AdminRoles == "auditor" },
 	},
-	"app password": func(o *office) access {
-		address := o.AddUser(o.t, o.ctx, "careless@example.org").Address
-		return access{
-			remove: func(o *office) {
-				o.admin("account disable", address)
-				o.admin("account enable", address)
-			},
-			exists: func(o *office) bool { return o.account(address).AppPasswords > 0 },
-		}
+	"app password": {
+		grant: newUser("careless@example.org"),
+		remove: func(o *office, s subject) {
+			o.admin("account disable", s.Address)
+			o.admin("account enable", s.Address)
+		},
+		exists: func(o *office, s subject) bool { return o.account(s.Address).AppPasswords > 0 },
 	},
-	"disabled account": func(o *office) access { return senderAccess(o, "disabled@example.org", "account disable") },
-	"deleted account":  func(o *office) access { return senderAccess(o, "deleted@example.org", "account delete --yes") },
-	"offboarded account": func(o *office) access {
-		return senderAccess(o, "offboarded@example.org", "account offboard --yes --links revoke --to "+bob)
-	},
-	"deletion without a hold": func(o *office) access {
-		address := o.AddUser(o.t, o.ctx, "held@example.org").Address
-		return access{
-			remove: func(o *office) { o.admin("hold --reason lawsuit", address) },
-			exists: func(o *office) bool { return !strings.Contains(o.admin("hold"), address) },
-		}
+	"disabled account":   senderAccess("disabled@example.org", "account disable"),
+	"deleted account":    senderAccess("deleted@example.org", "account delete --yes"),
+	"offboarded account": senderAccess("offboarded@example.org", "account offboard --yes --links revoke --to "+bob),
+	"deletion without a hold": {
+		grant:  newUser("held@example.org"),
+		remove: func(o *office, s subject) { o.admin("hold --reason lawsuit", s.Address) },
+		exists: func(o *office, s subject) bool { return !strings.Contains(o.admin("hold"), s.Address) },
 	},
 }
 
-func linkAccess(link, text string, remove func(*office)) access {
-	return access{remove: remove, exists: func(o *office) bool { return o.serves(link, text) }}
+func linkWorks(o *office, s subject) bool { return o.serves(s.Link, s.Text) }
+
+func bobReads(o *office, s subject) bool { return o.canRead(bob, s.Path) }
+
+func moveToTrash(o *office, s subject) { o.apply(api.DriveStep{Delete: s.ID}) }
+
+// fileLink grants a link to a new file.
+func fileLink(path string) func(*office) subject {
+	return func(o *office) subject {
+		id := o.store(path).ID
+		return subject{ID: id, Link: o.link(id), Text: path}
+	}
 }
 
-// teamAccess is that of Bob to a file in a new shared folder.
-func teamAccess(o *office, folder, member string, remove func(*office)) access {
-	o.store(folder + "/file.txt")
-	o.asAnn("folder", "share", "--read", member, folder)
-	return access{remove: remove, exists: func(o *office) bool { return o.canRead(bob, folder+"/file.txt") }}
+// folderLink grants a link to the folder of a new file.
+func folderLink(path string) func(*office) subject {
+	return func(o *office) subject {
+		file := o.store(path)
+		return subject{ID: file.Parent, Link: o.link(file.Parent), Text: file.Name}
+	}
+}
+
+// teamFolder lets Bob, or one of his groups, read a file in a new shared folder.
+func teamFolder(folder, member string) func(*office) subject {
+	return func(o *office) subject {
+		path := folder + "/file.txt"
+		o.store(path)
+		o.asAnn("folder", "share", "--read", member, folder)
+		return subject{Path: path}
+	}
+}
+
+func newUser(address string) func(*office) subject {
+	return func(o *office) subject { return subject{Address: o.AddUser(o.t, o.ctx, address).Address} }
 }
 
 // senderAccess is that through the link of a new user, for whom an operator later runs a command.
-func senderAccess(o *office, address, command string) access {
-	link := o.Put(o.t, o.ctx, o.AddUser(o.t, o.ctx, address), "letter.txt", []byte("from "+address)).Link
-	return linkAccess(link, "from "+address, func(o *office) { o.admin(command, address) })
+func senderAccess(address, command string) access {
+	return access{
+		grant: func(o *office) subject {
+			text := "from " + address
+			letter := o.Put(o.t, o.ctx, o.AddUser(o.t, o.ctx, address), "letter.txt", []byte(text))
+			return subject{Link: letter.Link, Text: text}
+		},
+		remove: func(o *office, _ subject) { o.admin(command, address) },
+		exists: linkWorks,
+	}
 }
 
-type accessList map[string]access
+// An accessList has the granted accesses by name.
+type accessList map[string]subject
 
 // grant grants the named accesses, and backs up.
 func (o *office) grant(names ...string) accessList {
 	list := accessList{}
 	for _, name := range names {
-		list[name] = accesses[name](o)
-		if !list[name].exists(o) {
+		list[name] = accesses[name].grant(o)
+		if !accesses[name].exists(o, list[name]) {
 			o.t.Errorf("%s: no access before the backup", name)
 		}
 	}
@@ -175,9 +226,9 @@ func (o *office) grant(names ...string) accessList {
 }
 
 func (l accessList) remove(o *office) {
-	for _, a := range l {
-		if a.remove != nil {
-			a.remove(o)
+	for name, s := range l {
+		if remove := accesses[name].remove; remove != nil {
+			remove(o, s)
 		}
 	}
 	l.check(o)
@@ -185,8 +236,9 @@ func (l accessList) remove(o *office) {
 
 func (l accessList) check(o *office) {
 	o.t.Helper()
-	for name, a := range l {
-		if got, want := a.exists(o), a.remove == nil; got != want {
+	for name, s := range l {
+		a := accesses[name]
+		if got, want := a.exists(o, s), a.remove == nil; got != want {
 			o.t.Errorf("%s: got access %t, want %t", name, got, want)
 		}
 	}

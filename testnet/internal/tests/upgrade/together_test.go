@@ -3,7 +3,6 @@
 package upgrade
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/valise-mail/valise/internal/base/release"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
@@ -38,17 +36,12 @@ const archivedText = "Two invoices for the scaffolding"
 // old version.
 func TestClustersAreUpgradedTogether(t *testing.T) {
 	t.Parallel()
-	if dir := os.Getenv("VALISE_WRITE_GOLDEN"); dir != "" {
-		name := cmp.Or(os.Getenv("VALISE_TEST_RELEASE"), release.Version) + ".tar.gz"
-		writeClusterFixture(t, filepath.Join(dir, "clusters", name))
+	if archive := archiveToWrite("clusters"); archive != "" {
+		writeClusterFixture(t, archive)
 		return
 	}
 
-	archives, err := filepath.Glob(proctest.Testdata("golden/clusters/*.tar.gz"))
-	if err != nil || len(archives) == 0 {
-		t.Fatalf("no golden archives: %v", err)
-	}
-	for _, archive := range archives {
+	for _, archive := range goldenArchives(t, "clusters") {
 		t.Run(filepath.Base(archive), func(t *testing.T) { upgradeTogether(t, archive) })
 	}
 }
