@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/accounts"
+	"github.com/valise-mail/valise/node/accounts/loginchanges"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/cluster/keyring"
@@ -69,6 +70,7 @@ func (n *Node) openAuthenticator() error {
 			quota, err := blobs.QuotaOf(tx, id)
 			return filerecords.Space(tx, id), quota, err
 		},
+		WatchLogins:          loginchanges.Watch,
 		IsProvisioned:        provisioning.HasUser,
 		SecondFactors:        accounts.SecondFactors{Cluster: c},
 		Directory:            n.LDAP,

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/valise-mail/valise/node/accounts/invitations"
+	"github.com/valise-mail/valise/node/accounts/loginchanges"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/backup/export"
 	"github.com/valise-mail/valise/node/backup/reopening"
@@ -19,6 +20,7 @@ import (
 // listServices names every service that has background work, admin operations or health findings.
 func (n *Node) listServices(context.Context) error {
 	n.TreeCheck = &treecheck.Checker{Cluster: n.Cluster, Mailboxes: n.Mailboxes, Language: n.cfg.pageLanguage(), App: n.appOrigin}
+	loginChanges := loginchanges.Notifier{Ledger: n.Cluster.Ledger, Mailboxes: n.Mailboxes, App: n.appOrigin, Lang: n.cfg.pageLanguage()}
 	n.services = service.List{
 		service.ClusterParts(n.Cluster),
 		n.Schedule.Parts(n.Folders),
@@ -47,6 +49,7 @@ func (n *Node) listServices(context.Context) error {
 			notices.Listed(n.Folders.Members.DueNotices),
 			notices.Listed(n.Folders.Members.DueAdminNotices),
 			notices.Listed(n.TreeCheck.DueNotices),
+			notices.Listed(loginChanges.DueNotices),
 			invitations.Queue(n.Accounts, n.cfg.pageLanguage()),
 		),
 		n.Mailboxes.Parts(),

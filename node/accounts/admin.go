@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/paging"
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/accounts/loginchanges"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/cluster/keyring"
@@ -456,6 +457,7 @@ func (a Admin) revokeCredentials(
 	ctx context.Context, id authz.AccountID, list credentialLister, r api.CredentialsRequest,
 ) (count int, err error) {
 	event := a.NewEvent(adminlog.CredentialRevoked).Of(id)
+	now := a.Service.Cluster.Clock()
 	err = a.Update(ctx, func(tx *replication.Tx) error {
 		credentials, err := list(tx, id)
 		if err != nil {
@@ -468,10 +470,9 @@ func (a Admin) revokeCredentials(
 			}
 		}
 
-		for _, c := range credentials {
-			if err := c.revoke(tx); err != nil {
-				return err
-			}
+		err = loginchanges.Watch(tx, id, now, func() error { return revokeAll(tx, credentials) })
+		if err != nil {
+			return err
 		}
 		count = len(credentials)
 		if count > 0 {
@@ -479,11 +480,20 @@ func (a Admin) revokeCredentials(
 		}
 		// Logging out everywhere also ends the email verifications with which browsers open the user's links.
 		if r.EndAll && r.Kind == "logins" {
-			return authz.RevokeVerifications(tx, id, a.Service.Cluster.Clock())
+			return authz.RevokeVerifications(tx, id, now)
 		}
 		return nil
 	})
 	return count, err
+}
+
+func revokeAll(tx *replication.Tx, credentials []credential) error {
+	for _, c := range credentials {
+		if err := c.revoke(tx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // selectByIDPrefix returns the credential for each ID prefix. It fails unless each prefix has exactly one match.

@@ -58,7 +58,7 @@ func (pages *Pages) updateAs(r *http.Request, caller authtypes.Caller, fn func(a
 		if err := caller.Check(tx); err != nil {
 			return err
 		}
-		return fn(tx)
+		return pages.auth.updateAccount(tx, caller.Account, fn)
 	})
 }
 

@@ -76,8 +76,16 @@ func (auth *Authenticator) startSession(
 		if extra == nil {
 			return nil
 		}
-		return extra(tx)
+		return auth.updateAccount(tx, id, extra)
 	})
+}
+
+// updateAccount runs an update that a user makes to their own account. Every change of their login methods passes it.
+func (auth *Authenticator) updateAccount(tx authz.ReadWriter, id authz.AccountID, update func(authz.ReadWriter) error) error {
+	if auth.config.WatchLogins == nil {
+		return update(tx)
+	}
+	return auth.config.WatchLogins(tx, id, auth.config.Clock(), func() error { return update(tx) })
 }
 
 // startSessionWith is like startSession, but calls resolve in the transaction to fill in the login's account.

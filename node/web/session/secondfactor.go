@@ -79,7 +79,7 @@ func (auth *Authenticator) passFirstFactor(
 	step := &secondStep{Account: id}
 	var isSetUp bool
 	err = auth.config.Ledger.Update(r.Context(), func(tx authz.ReadWriter) (err error) {
-		if err := extra(tx); err != nil {
+		if err := auth.updateAccount(tx, id, extra); err != nil {
 			return err
 		}
 		isSetUp = authz.HasSecondFactor(tx, id)

@@ -59,6 +59,8 @@ type Config struct {
 	// Optional hooks. LoggedIn is called with the authentication method after a browser logs in. Changed is called with
 	// the form's path below /account/ after a user changes their account.
 	LoggedIn, Changed func(id authz.AccountID, what string)
+	// WatchLogins, if set, is called instead of every update that may change how an account logs in. It must call update.
+	WatchLogins func(tx authz.ReadWriter, id authz.AccountID, now time.Time, update func() error) error
 	// CodeRejected is optional. It is called when someone who has passed the first factor fails the second.
 	CodeRejected  func(authz.AccountID)
 	SecondFactors SecondFactors

@@ -15,6 +15,8 @@ import (
 	"github.com/valise-mail/valise/testnet"
 )
 
+const password = "four words of mine"
+
 // DeviceToken accepts an invitation, sets a password and returns a new device token for the account.
 func DeviceToken(t testing.TB, ctx context.Context, visitor *Visitor, appAddr, invitationLink string) string {
 	t.Helper()
@@ -26,12 +28,35 @@ func DeviceToken(t testing.TB, ctx context.Context, visitor *Visitor, appAddr, i
 	}
 
 	status, next, page := visitor.OpenAt(t, ctx, appAddr, invitationLink,
-		url.Values{"password": {"four words of mine"}, "keep": {hiddenField[1]}})
+		url.Values{"password": {password}, "keep": {hiddenField[1]}})
 	if status != http.StatusSeeOther {
 		t.Fatalf("set password: got status %d and location %q, want a redirect\n%s", status, next, page)
 	}
+	return createToken(t, ctx, visitor, appAddr)
+}
 
-	_, _, page = visitor.OpenAt(t, ctx, appAddr, "/account/devices", url.Values{"label": {"script"}})
+// TokenOf returns a new device token for an account. It logs in with the password that DeviceToken sets if it can, because
+// replacing a password sends the user an email.
+func TokenOf(t testing.TB, ctx context.Context, cluster *testnet.Cluster, admin *api.Admin, address string) string {
+	t.Helper()
+	visitor, appAddr := NewVisitor(cluster), cluster.Host(0).Config().Listen.App
+	found, err := admin.Accounts(ctx, api.AccountsRequest{Account: address})
+	must.OK(t, err)
+	if found.Accounts[0].Password {
+		status, _, _ := visitor.OpenAt(t, ctx, appAddr, "/login", url.Values{"address": {address}, "password": {password}})
+		if status == http.StatusSeeOther {
+			return createToken(t, ctx, visitor, appAddr)
+		}
+	}
+
+	invited, err := admin.InviteAccount(ctx, api.InviteAccountRequest{Account: address})
+	must.OK(t, err)
+	return DeviceToken(t, ctx, visitor, appAddr, invited.Link)
+}
+
+func createToken(t testing.TB, ctx context.Context, visitor *Visitor, appAddr string) string {
+	t.Helper()
+	_, _, page := visitor.OpenAt(t, ctx, appAddr, "/account/devices", url.Values{"label": {"script"}})
 	token := SecretOnPage.FindStringSubmatch(page)
 	if token == nil {
 		t.Fatalf("no token in\n%s", page)
@@ -44,9 +69,7 @@ func DriveClients(
 	t testing.TB, ctx context.Context, cluster *testnet.Cluster, user testnet.User,
 ) (clients []*driveapi.Client) {
 	t.Helper()
-	invited, err := cluster.Node(0).Admin().InviteAccount(ctx, api.InviteAccountRequest{Account: user.Address})
-	must.OK(t, err)
-	token := DeviceToken(t, ctx, NewVisitor(cluster), cluster.Host(0).Config().Listen.App, invited.Link)
+	token := TokenOf(t, ctx, cluster, cluster.Node(0).Admin(), user.Address)
 
 	for _, h := range cluster.Hosts {
 		clients = append(clients, &driveapi.Client{

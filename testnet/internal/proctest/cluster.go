@@ -367,12 +367,9 @@ func (c *Cluster) LeaderIndex(t testing.TB, ctx context.Context) (leader int) {
 // DriveClient returns a client of the user's drive at the first node.
 func (c *Cluster) DriveClient(t testing.TB, ctx context.Context, user testnet.User) *driveapi.Client {
 	t.Helper()
-	invited, err := api.Dial(c.Daemons[0].Dir).InviteAccount(ctx, api.InviteAccountRequest{Account: user.Address})
-	must.OK(t, err)
-	app := c.Host(0).Config().Listen.App
 	return &driveapi.Client{
-		Site:  "http://" + app,
-		Token: clustertest.DeviceToken(t, ctx, clustertest.NewVisitor(c.Cluster), app, invited.Link),
+		Site:  "http://" + c.Host(0).Config().Listen.App,
+		Token: clustertest.TokenOf(t, ctx, c.Cluster, api.Dial(c.Daemons[0].Dir), user.Address),
 		HTTP:  &http.Client{Transport: http.DefaultTransport},
 	}
 }
