@@ -24,9 +24,8 @@ var writeGolden = flag.String("write-golden", "", "save the messages that this v
 
 // A goldenMailbox holds messages as a release wrote them, and the data directory with their originals.
 type goldenMailbox struct {
-	Written  time.Time
+	nodetest.GoldenNode
 	Account  authz.AccountID
-	Files    map[string][]byte
 	Messages map[string]goldenMessage
 }
 
@@ -125,7 +124,8 @@ func saveGoldenMailbox(t *testing.T, file string) {
 	config := nodetest.Config(t)
 	ann, messages := changeSamples(t, config)
 	must.OK(t, ann.Node.Close())
-	golden := goldenMailbox{Written: time.Now(), Account: ann.ID, Files: map[string][]byte{}, Messages: messages}
+	golden := goldenMailbox{Account: ann.ID, Messages: messages}
+	golden.GoldenNode = nodetest.GoldenNode{Written: time.Now(), Files: map[string][]byte{}}
 	readTree(t, config.TestHooks.FS, config.Dir, golden.Files)
 
 	out := must.Value[*os.File](t)(os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644))
@@ -151,18 +151,6 @@ func readTree(t *testing.T, fs vfs.FS, name string, files map[string][]byte) {
 
 // openGoldenMailbox starts a node at the time when the file was written, so that no original has expired.
 func openGoldenMailbox(t *testing.T, file string) (golden goldenMailbox, n *nodetest.Node) {
-	in := must.Value[*os.File](t)(os.Open(file))
-	defer in.Close()
-	must.OK(t, json.NewDecoder(must.Value[*gzip.Reader](t)(gzip.NewReader(in))).Decode(&golden))
-
-	config := nodetest.Config(t)
-	age := time.Since(golden.Written)
-	config.TestHooks.Clock = func() time.Time { return time.Now().Add(-age) }
-	for name, data := range golden.Files {
-		must.OK(t, config.TestHooks.FS.MkdirAll(path.Dir(name), 0o700))
-		f := must.Value[vfs.File](t)(config.TestHooks.FS.Create(name, vfs.WriteCategoryUnspecified))
-		must.Value[int](t)(f.Write(data))
-		must.OK(t, f.Close())
-	}
-	return golden, nodetest.Start(t, config)
+	nodetest.ReadGolden(t, file, &golden)
+	return golden, nodetest.Start(t, golden.Config(t))
 }
