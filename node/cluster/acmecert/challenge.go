@@ -20,23 +20,38 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// propagationDelay lets a challenge reach the other nodes, because the CA may connect to any of them.
-const propagationDelay = time.Second
+const (
+	// propagationDelay lets a challenge reach the other nodes, because the CA may connect to any of them.
+	propagationDelay = time.Second
+	// lateCleanupTimeout limits the DNS hook once its attempt has timed out, or the node is shutting down.
+	lateCleanupTimeout = 10 * time.Second
+)
 
 // present publishes the response to an ACME challenge: in DNS, or in the ledger (the replicated metadata database),
 // from which every node can serve it.
-func (m *Manager) present(ctx context.Context, c acme.Challenge) (cleanup func(), err error) {
+func (m *Manager) present(ctx context.Context, c acme.Challenge) error {
+	if c.Type == DNS {
+		return m.runHook(ctx, "present", c)
+	}
+	err := m.presentInLedger(ctx, c)
+	lifecycle.Sleep(ctx, propagationDelay)
+	return err
+}
+
+// cleanUp removes a challenge's DNS record, which a hook may have created although it failed or was interrupted. A record in
+// the ledger stays until renew ends the attempt.
+func (m *Manager) cleanUp(ctx context.Context, c acme.Challenge) {
 	if c.Type != DNS {
-		err = m.presentInLedger(ctx, c)
-		lifecycle.Sleep(ctx, propagationDelay)
-		return func() {}, err // renew deletes the record when the attempt ends
+		return
 	}
-	removeRecord := func() {
-		if err := m.runHook(ctx, "cleanup", c); err != nil {
-			m.Cluster.Log.WarnContext(ctx, "cannot remove the challenge's DNS record", "name", c.Identifier.Value, "err", err)
-		}
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lateCleanupTimeout)
+		defer cancel()
 	}
-	return removeRecord, m.runHook(ctx, "present", c)
+	if err := m.runHook(ctx, "cleanup", c); err != nil {
+		m.Cluster.Log.WarnContext(ctx, "cannot remove the challenge's DNS record", "name", c.Identifier.Value, "err", err)
+	}
 }
 
 func (m *Manager) presentInLedger(ctx context.Context, c acme.Challenge) (err error) {

@@ -7,7 +7,7 @@
 // stored in that record, so every node reports it.
 //
 // The CA may connect to any node, so the response to a challenge is written to the ledger one second before the CA is
-// asked to validate it.
+// asked to validate it. For dns-01, every "present" of the operator's hook is followed by a "cleanup", even if it failed.
 //
 // # Ledger records
 //

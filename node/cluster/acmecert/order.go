@@ -13,6 +13,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/node/cluster/keyring"
 	"github.com/valise-mail/valise/replication"
@@ -85,7 +86,7 @@ func (m *Manager) obtainChain(
 	if err != nil {
 		return nil, err
 	}
-	order, err = client.FinalizeOrder(ctx, account, order, request)
+	order, err = finalize(ctx, client, account, order, request)
 	if err != nil {
 		return nil, fmt.Errorf("finalize order: %w", err)
 	}
@@ -100,6 +101,28 @@ func (m *Manager) obtainChain(
 		return nil, errors.New("the CA's response contains no certificate")
 	}
 	return chain, nil
+}
+
+// finalize submits the certificate request. A CA can still call the order pending just after its last authorization has
+// become valid. The library takes that for a failure, so this waits until the order is ready (RFC 8555, section 7.4).
+func finalize(ctx context.Context, client *caClient, account acme.Account, order acme.Order, request []byte) (_ acme.Order, err error) {
+	for {
+		order.Status = "" // a refusal leaves it unchanged
+		order, err = client.FinalizeOrder(ctx, account, order, request)
+		if err == nil || order.Status != acme.StatusPending {
+			return order, err
+		}
+
+		for order.Status == acme.StatusPending {
+			if !lifecycle.Sleep(ctx, pollInterval) {
+				return order, fmt.Errorf("the order is still pending: %w", ctx.Err())
+			}
+			order, err = client.GetOrder(ctx, account, order)
+			if err != nil {
+				return order, err
+			}
+		}
+	}
 }
 
 // registerAccount registers with the CA and accepts its terms of service. An account key that a removed node knew is
@@ -172,9 +195,9 @@ func (m *Manager) authorize(ctx context.Context, client *caClient, account acme.
 		return fmt.Errorf("the CA does not offer %s for %q", m.Config.Challenge, name)
 	}
 
-	cleanup, err := m.present(ctx, authorization.Challenges[i])
+	defer m.cleanUp(ctx, authorization.Challenges[i])
+	err = m.present(ctx, authorization.Challenges[i])
 	if err == nil {
-		defer cleanup()
 		_, err = client.InitiateChallenge(ctx, account, authorization.Challenges[i])
 	}
 	if err == nil {
