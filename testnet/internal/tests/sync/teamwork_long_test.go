@@ -425,10 +425,12 @@ func (w *teamwork) check(clients []*syncClient) {
 	for _, drive := range drives {
 		for e, err := range eva.Trash(ctx, drive) {
 			must.OK(w.t, err)
-			if !w.deleted[e.Name] {
-				w.t.Errorf("%s is in the trash, deleted by %s", e.Path, e.DeletedBy)
-			} else {
+			switch {
+			case w.deleted[e.Name]:
 				searchFile(e)
+			case strings.HasPrefix(e.Name, "~WRD"): // its content must have become a version of the document
+			default:
+				w.t.Errorf("%s is in the trash, deleted by %s", e.Path, e.DeletedBy)
 			}
 		}
 	}
