@@ -231,7 +231,7 @@ func (e *engine) finishTransfer(t *transfer) {
 		t.err = e.installOverConflict(t)
 	}
 
-	if t.step.Kind == reconcile.Update && problemCode(t.err) == api.CodeLocked {
+	if t.replacesRemote() && problemCode(t.err) == api.CodeLocked {
 		e.keepRefusedSave(e.Get(item.ID))
 	} else if t.err != nil {
 		e.retryLater(item.ID, t.err)

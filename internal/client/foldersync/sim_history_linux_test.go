@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
@@ -102,8 +103,12 @@ func (g *simGenerator) next(s *simulation) simOp {
 
 // choose returns operations that belong together, or none if the choice does not fit.
 func (g *simGenerator) choose(c *simComputer, tree simTree, rules ignore.Rules) []simOp {
+	do := pick(g, g.choices)
 	var files, folders, excluded []string
 	for _, relPath := range slices.Sorted(maps.Keys(tree)) {
+		if top, _, _ := strings.Cut(relPath, "/"); strings.HasPrefix(do, "colleague") && !slices.Contains(simSharedNames, top) {
+			continue
+		}
 		if tree[relPath] == simFolder {
 			folders = append(folders, relPath)
 		} else if !simScratchName.MatchString(path.Base(relPath)) {
@@ -124,7 +129,7 @@ func (g *simGenerator) choose(c *simComputer, tree simTree, rules ignore.Rules) 
 		return nil
 	}
 
-	switch do := pick(g, g.choices); do {
+	switch do {
 	case "settle":
 		return only(g.IntN(2) == 0, simOp{Do: do})
 	case "create":
