@@ -236,8 +236,8 @@ chaos: ## the tests with random faults, each for CHAOS; SEED repeats a run
 	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO_TEST_RACE) -tags long -count=1 -timeout 0 -p 1 -v \
 		-run '^(TestChaos|TestSharedFolderUnderNodeFailures|TestPowerCutAtAnyDiskOperation|TestDistantSites)$$' \
 		$(SUITES)/chaos $(SUITES)/stress
-	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test -tags long -count=1 -timeout 0 -v \
-		-run '^TestOfficeNetworkChaos$$' $(SUITES)/branches
+	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test -tags long -count=1 -timeout 0 -p 1 -v \
+		-run '^(TestOfficeNetworkChaos|TestSavesSurviveMovesAndRestrictions)$$' $(SUITES)/branches $(SUITES)/sync
 
 OPERATIONS ?= 1000000
 simulate: ## the sync engine in a simulation, for OPERATIONS; SEED repeats a run
