@@ -199,7 +199,7 @@ func (o Orphan) checkDepthIn(tx authz.Reader, folder Resource) (err error) {
 		}
 	}
 	// Nothing can be added below an orphan, because checkFolder fails there.
-	_, err = ReadAll(tx, func(tx authz.Reader) (any, error) { return nil, CheckNesting(tx, o.Drive, o.ID, depth+1) })
+	_, err = ReadUnchecked(tx, func(tx authz.Reader) (any, error) { return nil, CheckNesting(tx, o.Drive, o.ID, depth+1) })
 	return err
 }
 
