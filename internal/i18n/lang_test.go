@@ -54,6 +54,7 @@ func TestEveryLanguageHasEveryMessageThatRecipientsSee(t *testing.T) {
 		"mail.lock.",
 		"mail.login_change.",
 		"mail.lost.",
+		"mail.returned.",
 	)
 	for key := range inTheAppsLanguage {
 		delete(required, key)
