@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -62,11 +63,20 @@ func Serve(t testing.TB, addrs []string, program string, args ...string) (pid in
 	}
 	cmd.WaitDelay = time.Second // its children may keep the output open
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
-	must.OK(t, cmd.Start())
+	started, exited := make(chan error), make(chan error, 1)
+	go func() {
+		// The signal is sent when the starting thread ends. A goroutine that enters a network namespace ends its thread.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := cmd.Start()
+		started <- err
+		if err == nil {
+			exited <- cmd.Wait()
+		}
+	}()
+	must.OK(t, <-started)
 
 	// When the test ends, stop the program and its process group.
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended by itself
 		select {
