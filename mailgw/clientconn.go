@@ -115,6 +115,7 @@ type clientConn struct {
 	maxMessageBytes int64
 
 	// These fields are used only on a filter port, whose client is a trusted mail server.
+	report        func(error)           // announces a temporary error that no session sees
 	inEHLOReply   bool                  // the next reply is the one to EHLO
 	hopExtensions map[string]string     // the extensions of the server to which mail is forwarded
 	xclient       smtpclient.Attributes // from the latest XCLIENT
@@ -537,10 +538,7 @@ func (cc *clientConn) handleReplyLine(line []byte) error {
 
 // reply writes to the client.
 func (cc *clientConn) reply(s string) error {
-	// Replies are worded for users. On a filter port they end up in a mail server's log, where administrators read them.
-	if cc.port.isFilter() {
-		s = strings.ReplaceAll(s, "your mail server", "the next hop")
-	}
+	s = cc.port.reword(s)
 	cc.conn.SetWriteDeadline(time.Now().Add(cc.idleTimeout))
 	_, err := io.WriteString(cc.conn, s)
 	return err

@@ -73,6 +73,9 @@ type Config struct {
 	// without links. Each separate copy of an incoming message counts as one. A milter reports only messages with a
 	// login. Calls are concurrent, and must not block.
 	Report func(mailreport.Report)
+	// Attempted, if not nil, is called for each temporary error that holds mail back, and for each message that is accepted
+	// or rejected permanently. Calls are concurrent, and must not block.
+	Attempted func(mailreport.Attempt)
 	// Filing, if not nil, returns the function that saves a copy of a message in the sender's Sent folder, or nil if no
 	// copy is wanted. It must not block. The returned function runs in the background once the next hop has accepted
 	// the message.
@@ -169,6 +172,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Report == nil {
 		c.Report = func(mailreport.Report) {}
+	}
+	if c.Attempted == nil {
+		c.Attempted = func(mailreport.Attempt) {}
 	}
 	if c.Refused == nil {
 		c.Refused = func() {}

@@ -97,7 +97,7 @@ func TestConnectorNeverContactsTheNextHopForOthers(t *testing.T) {
 	} {
 		c.send(want, "ann@example.org", header+messageWithAttachment(1000))
 	}
-	c.connect().expect("550", "XFORWARD NAME=other")
+	c.connect().expect("451", "XFORWARD NAME=other")
 	if c.hop.connCount() > 0 || c.backend.storedBytes() > 0 {
 		t.Errorf("%d connections to the next hop, %d bytes stored", c.hop.connCount(), c.backend.storedBytes())
 	}

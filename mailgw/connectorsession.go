@@ -107,6 +107,12 @@ func (s *connectorSession) Data(io.Reader) (err error) {
 		return err
 	}
 
+	s.received = s.newDelivery(s.from)
+	s.received.skimHeader(bytes.NewReader(s.header))
+	for _, to := range s.recipients {
+		s.received.attempt.To = append(s.received.attempt.To, to.address)
+	}
+
 	reply, err := s.forward(content)
 	if s.redactor.Found() {
 		s.log.WarnContext(s.srv.ctx, "removed a quoted copy of the connector's secret from a message", "from", s.from,
@@ -123,6 +129,7 @@ func (s *connectorSession) Data(io.Reader) (err error) {
 		return &deferredError{err}
 	}
 	s.settleSplit()
+	s.reportAttempt(nil)
 	s.cc.replyOverride = reply.Wire()
 	return &smtp.SMTPError{Code: reply.Code, EnhancedCode: reply.EnhancedCode} // see session.Data
 }

@@ -66,6 +66,9 @@ type delivery struct {
 	quote        mailhooks.Quote       // the facts from the header, for a notice about them
 	archiveCopy  mailhooks.ArchiveCopy // must be settled, unless it is nil
 	secondPass   bool                  // a gateway has handled the message before, or it is an archive copy
+
+	attempt   mailreport.Attempt // the facts from the header
+	mayNotify bool               // the sender may be told by email that the message is held back
 }
 
 func newDelivery(ctx context.Context, cfg *Config, log *slog.Logger, p *Port, s Sender, from string) *delivery {
@@ -158,9 +161,7 @@ func (d *delivery) read(ctx context.Context, r io.Reader) (*message.Message, err
 // onHeader validates the header and applies the attachment policy.
 func (d *delivery) onHeader(ctx context.Context, h *message.Header, opts *message.Options) error {
 	defer d.lookahead.release()
-	if d.port.Login == InReceived {
-		d.login = d.port.qualifyLogin(authenticatedSender(h))
-	}
+	d.noteHeader(h)
 	d.chooseMode()
 	if err := d.checkHeader(ctx, h, opts); err != nil {
 		return err

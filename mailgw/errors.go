@@ -68,6 +68,9 @@ var (
 	errBadPath             = errors.New("not an address")
 	errAuthRequired        = errors.New("AUTH is required first")
 	errUntrustedPeer       = errors.New("the client is not a trusted MTA")
+	errClientHandshake     = errors.New("the TLS handshake with the client failed")
+	errWrongProtocol       = errors.New("the client's greeting is for another protocol")
+	errTooManyConnections  = errors.New("too many connections")
 	errUnknownHost         = errors.New("the client is not the mail host")
 	errOtherTenant         = errors.New("the message is from another tenant")
 	errConnectorMismatch   = errors.New("the message does not match the connector's settings")
@@ -97,16 +100,30 @@ type errorReply struct {
 	text     string
 }
 
-// errorReplies maps errors to replies. The first match applies, and kindReplies covers unlisted errors.
+// errorReplies maps errors to replies. The first match applies, and kindReplies covers unlisted errors. An error that an
+// operator can fix in the configuration gets a temporary reply, so that a mail server keeps the message.
 var errorReplies = []errorReply{
 	// Authentication and accounts.
 	{err: errAuthRequired, code: 530, enhanced: smtp.EnhancedCode{5, 7, 0}, text: "authentication required"},
 	{
 		err:      errUntrustedPeer,
-		code:     550,
-		enhanced: smtp.EnhancedCode{5, 7, 1},
+		code:     451,
+		enhanced: smtp.EnhancedCode{4, 7, 1},
 		text:     "only this machine and listed servers with a client certificate may relay mail here",
 	},
+	{
+		err:      errClientHandshake, // only reported, because the connection is unusable
+		code:     421,
+		enhanced: smtp.EnhancedCode{4, 7, 0},
+		text:     "the TLS handshake failed: each side must trust the authority of the other's certificate",
+	},
+	{
+		err:      errWrongProtocol,
+		code:     421, // after a 5xx to LHLO, Postfix bounces the message
+		enhanced: smtp.EnhancedCode{4, 3, 5},
+		text:     "wrong protocol: use LHLO on an LMTP port, and EHLO on an SMTP port",
+	},
+	{err: errTooManyConnections, code: 421, enhanced: smtp.EnhancedCode{4, 7, 0}, text: "too many connections, please try again later"},
 	{
 		err:      errUnknownHost,
 		code:     451, // the host's addresses or certificate may have changed
@@ -168,8 +185,8 @@ var errorReplies = []errorReply{
 	{err: errkind.ErrDenied, code: 550, enhanced: smtp.EnhancedCode{5, 7, 1}, text: "this account may not send mail"},
 	{
 		err:      ErrNoServer,
-		code:     550,
-		enhanced: smtp.EnhancedCode{5, 3, 5},
+		code:     451,
+		enhanced: smtp.EnhancedCode{4, 3, 5},
 		text:     "no mail server is set for this mailbox, so mail cannot be sent: your administrator can set one on the Users page",
 	},
 	{
@@ -229,8 +246,8 @@ var errorReplies = []errorReply{
 	},
 	{
 		err:      errDisputedAddress,
-		code:     550,
-		enhanced: smtp.EnhancedCode{5, 7, 1},
+		code:     451,
+		enhanced: smtp.EnhancedCode{4, 7, 1},
 		text: "attachments must be sent as links, but your address is disputed: the directory gives it to someone " +
 			"other than its account's owner. Ask an administrator to settle that",
 	},
@@ -443,7 +460,7 @@ func replyFor(err error) smtpclient.Reply {
 // gateway and the next hop, so those become temporary errors with a hint. Rejections of the message or its addresses
 // are relayed verbatim.
 func replyForStageError(e *smtpclient.StageError) smtpclient.Reply {
-	// On filter ports, clientConn.reply replaces this exact phrase.
+	// On filter ports, Port.reword replaces this exact phrase.
 	const subject = "your mail server "
 	var (
 		misconfigured   = smtp.EnhancedCode{4, 3, 5}

@@ -166,21 +166,11 @@ func (d *delivery) recordFallback(sent bool) {
 	if !errors.Is(d.fallback.cause, errkind.ErrQuota) {
 		return
 	}
-	nextHop, sender := d.fallback.nextHop, d.senderAddress()
-	if nextHop.Addr == "" {
-		d.cfg.Fallback.NotifyQuota(d.sentMessage.Sender.Account, sender, nil)
-		return
+	var send func(context.Context, []byte) error
+	if d.fallback.nextHop.Addr != "" {
+		send = d.noticeRoute(d.fallback.nextHop)
 	}
-
-	nextHop.Origin = nil // it describes the sender's message
-	submission := Submission{Hostname: d.cfg.Hostname, Dial: d.cfg.Dial}
-	var marker []byte
-	if d.port.Connector != nil {
-		marker = []byte(markerLine)
-	}
-	d.cfg.Fallback.NotifyQuota(d.sentMessage.Sender.Account, sender, func(ctx context.Context, notice []byte) error {
-		return Submit(ctx, submission, nextHop, sender, sender, slices.Concat(marker, notice))
-	})
+	d.cfg.Fallback.NotifyQuota(d.sentMessage.Sender.Account, d.senderAddress(), send)
 }
 
 // sizeLimit returns the limit that the next hop advertises (RFC 1870), or 0.

@@ -313,7 +313,7 @@ func TestXForward(t *testing.T) {
 	c.expect("501", "XFORWARD LOGIN=ann@example.org")
 	c.expect("501", "XFORWARD HELO=%s", strings.Repeat("x", 256))
 	// This port takes logins from the Received field, so it refuses XCLIENT.
-	c.expect("550", "XCLIENT LOGIN=ann@example.org")
+	c.expect("451", "XCLIENT LOGIN=ann@example.org")
 
 	// XFORWARD is not allowed within a transaction.
 	c.expect("250", "MAIL FROM:<ann@example.org>")
@@ -462,8 +462,8 @@ func TestFilterTrustsOnlyListedPeersWithCertificate(t *testing.T) {
 				c.expect("220", "XCLIENT LOGIN=ann@example.org")
 				c.expect("250", "MAIL FROM:<ann@example.org>")
 			} else {
-				c.expect("550", "XCLIENT LOGIN=ann@example.org")
-				c.expect("550 5.7.1", "MAIL FROM:<ann@example.org>")
+				c.expect("451", "XCLIENT LOGIN=ann@example.org")
+				c.expect("451 4.7.1", "MAIL FROM:<ann@example.org>")
 			}
 		})
 	}

@@ -113,6 +113,7 @@ func (g *Gateway) accept(ctx context.Context, l net.Listener, srv *server) error
 		src := connlimit.SourceOf(conn.RemoteAddr())
 		if g.limiter.sessions.Enter(src) != connlimit.Admitted {
 			g.log.WarnContext(ctx, "too many sessions", "remote", conn.RemoteAddr().String())
+			srv.reportAttempt(conn.RemoteAddr(), nil, errTooManyConnections)
 			rejectConn(conn, &srv.port)
 			continue
 		}
@@ -131,7 +132,7 @@ func rejectConn(conn net.Conn, p *Port) {
 		return
 	}
 	conn.SetWriteDeadline(time.Now().Add(time.Second))
-	conn.Write([]byte("421 4.7.0 too many connections, please try again later\r\n"))
+	conn.Write(replyFor(errTooManyConnections).Wire())
 }
 
 // A drainer is a connection that can be asked to close once its current message, if any, is finished.

@@ -192,7 +192,11 @@ func (t *transaction) recordFailure(indexes []int, err error) {
 // reply or err.
 func (t *transaction) recordReplies(indexes []int, perRecipient []smtpclient.Reply, reply smtpclient.Reply, err error) {
 	if err != nil {
+		err = t.port.deferRelayRefusal(err)
 		reply = replyFor(err)
+		if !Refused(err) && causeOfDeferral(err) != "" {
+			t.groupDeferral = err
+		}
 		t.log.InfoContext(t.ctx, "message rejected", "recipients", len(indexes), "answer", reply.Code, "err", err)
 	}
 	for n, i := range indexes {

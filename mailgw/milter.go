@@ -36,6 +36,7 @@ func (srv *server) serveMilter(conn net.Conn) {
 	log := srv.gateway.log.With("remote", conn.RemoteAddr().String())
 	if !srv.port.trusts(conn) {
 		log.WarnContext(srv.ctx, "milter connection refused", "err", errUntrustedPeer)
+		srv.reportAttempt(conn.RemoteAddr(), nil, errUntrustedPeer)
 		return
 	}
 
@@ -226,7 +227,10 @@ func (s *milterSession) EndOfMessage(m milter.Modifier) (resp *milter.Response, 
 		if held.replied {
 			held.log.InfoContext(held.ctx, "message returned to the MTA",
 				"queue", queueID, "recipients", len(held.sentMessage.Recipients), "files", held.linkedFiles)
-			s.contain(func() { held.reportOutcome(true) })
+			s.contain(func() {
+				held.reportOutcome(true)
+				s.srv.reportAttempt(s.wire.RemoteAddr(), held.delivery, nil)
+			})
 		}
 		s.endMessage()
 	}
@@ -298,14 +302,19 @@ func (s *milterSession) reject(err error) (*milter.Response, error) {
 		return s.passUnchanged(err), nil
 	}
 
-	return s.refuse(err), nil
+	return s.refuse(s.held, err), nil
 }
 
-// refuse ends the message and returns the negative reply for err.
-func (s *milterSession) refuse(err error) *milter.Response {
+// refuse ends the message, which may be nil, and returns the negative reply for err.
+func (s *milterSession) refuse(held *heldMessage, err error) *milter.Response {
 	reply := replyFor(err)
 	s.log.InfoContext(s.srv.ctx, "message rejected", "answer", reply.Code, "err", err)
 	s.endMessage()
+	var d *delivery
+	if held != nil {
+		d = held.delivery
+	}
+	s.srv.reportAttempt(s.wire.RemoteAddr(), d, err)
 	if reply.Code == 421 {
 		reply.Code = 451 // no need to disconnect the MTA's client
 	}
@@ -322,10 +331,10 @@ func (s *milterSession) passUnchanged(cause error) *milter.Response {
 	s.endMessage()
 	if held != nil {
 		if err := held.checkUnread(s.srv.ctx, cause); err != nil {
-			return s.refuse(err)
+			return s.refuse(held, err)
 		}
 		if err := held.checkUnreadProtected(s.srv.ctx, cause); err != nil {
-			return s.refuse(err)
+			return s.refuse(held, err)
 		}
 		held.reportSkipped(skipReason(cause))
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -125,6 +126,33 @@ func (p *Port) tlsConfig(c *tls.Config) *tls.Config {
 	c.ClientAuth = tls.VerifyClientCertIfGiven
 	return c
 }
+
+// reword adapts a reply that is worded for users. On a filter, it ends up in a mail server's log, where administrators read it.
+func (p *Port) reword(reply string) string {
+	if !p.isFilter() {
+		return reply
+	}
+	return strings.ReplaceAll(reply, "your mail server", "the next hop")
+}
+
+// deferRelayRefusal makes err temporary if it means that a filter's next hop does not trust this node. The MTA has already
+// accepted the envelope, so a rejection for security or policy (RFC 3463, section 3.8) can hardly mean anything else. Behind a
+// proxy, the next hop is the first to check the envelope, so only the reply's text can tell.
+func (p *Port) deferRelayRefusal(err error) error {
+	const undefined, securityOrPolicy = 0, 7
+	e, ok := errors.AsType[*smtpclient.StageError](err)
+	if !ok || !p.isFilter() || e.Stage != smtpclient.StageMail && e.Stage != smtpclient.StageRcpt || !Refused(err) {
+		return err
+	}
+	subject := e.Reply.EnhancedCode[1]
+	namesRelaying := (subject == undefined || subject == securityOrPolicy) && relayWord.MatchString(" "+e.Reply.Text())
+	if namesRelaying || subject == securityOrPolicy && p.Login != InXClient {
+		return &deferredError{err}
+	}
+	return err
+}
+
+var relayWord = regexp.MustCompile(`(?i)\srelay(ing)?(\s|$)`)
 
 // isExempt reports whether all mail for a recipient must pass unchanged.
 func (p *Port) isExempt(to string) bool {

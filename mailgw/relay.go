@@ -17,12 +17,12 @@ func (cc *clientConn) handleFilterCommand(verb, arg string) (handled bool, err e
 	switch verb {
 	case "EHLO", "HELO":
 		if cc.port.LMTP {
-			return true, cc.reply("500 5.5.1 this is an LMTP port: use LHLO\r\n")
+			return true, cc.rejectGreeting()
 		}
 		cc.inEHLOReply = verb == "EHLO"
 	case "LHLO":
 		if !cc.port.LMTP {
-			return true, cc.reply("500 5.5.1 this is an SMTP port: use EHLO\r\n")
+			return true, cc.rejectGreeting()
 		}
 		cc.inEHLOReply = true
 		cc.libraryInput = []byte("EHLO " + arg + "\r\n") // go-smtp only sees SMTP; expandLMTPReplies does the rest
@@ -31,6 +31,13 @@ func (cc *clientConn) handleFilterCommand(verb, arg string) (handled bool, err e
 		return true, cc.setClientAttributes(verb, arg)
 	}
 	return false, nil
+}
+
+// rejectGreeting ends a session whose client speaks SMTP to an LMTP port, or the reverse.
+func (cc *clientConn) rejectGreeting() error {
+	cc.report(errWrongProtocol)
+	cc.hangUp = true
+	return cc.reply(string(replyFor(errWrongProtocol).Wire()))
 }
 
 // setClientAttributes handles XFORWARD and XCLIENT.
@@ -42,7 +49,7 @@ func (cc *clientConn) setClientAttributes(verb, arg string) error {
 	attrs, ok := smtpclient.ParseAttributes(arg, names)
 	switch {
 	case !cc.port.trusts(cc.conn), verb == "XCLIENT" && cc.port.Login != InXClient:
-		return cc.reply("550 5.7.0 command not permitted for this client or port\r\n")
+		return cc.reply("451 4.7.0 command not permitted for this client or port\r\n")
 	case cc.inTransaction:
 		return cc.reply("503 5.5.1 mail transaction in progress\r\n")
 	case !ok:

@@ -111,6 +111,11 @@ func (d *delivery) reportQuote() {
 }
 
 func quoteOf(m *message.Message) mailhooks.Quote {
-	field, _ := m.Header().First("Auto-Submitted") // RFC 3834, section 5
-	return mailhooks.Quote{Subject: m.Subject(), Automatic: strings.HasPrefix(strings.ToLower(field.Value()), "auto-")}
+	return mailhooks.Quote{Subject: m.Subject(), Automatic: isAutomatic(m.Header())}
+}
+
+// isAutomatic reports whether a program has written a message (RFC 3834, section 5).
+func isAutomatic(h *message.Header) bool {
+	field, _ := h.First("Auto-Submitted")
+	return strings.HasPrefix(strings.ToLower(field.Value()), "auto-")
 }

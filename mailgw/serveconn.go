@@ -54,6 +54,7 @@ func (srv *server) runDialogue(conn net.Conn, tlsConn *tls.Conn, authDeadline ti
 	cc := newClientConn(transport, &srv.port, isTLS, offerSTARTTLS, &srv.gateway.cfg)
 	cc.authDeadline = authDeadline
 	cc.dropReply = greeted
+	cc.report = func(err error) { srv.reportAttempt(conn.RemoteAddr(), nil, err) }
 	srv.track(cc, conn)
 	defer srv.untrack(cc, conn)
 
@@ -62,6 +63,9 @@ func (srv *server) runDialogue(conn net.Conn, tlsConn *tls.Conn, authDeadline ti
 		if err := tlsConn.HandshakeContext(srv.ctx); err != nil {
 			srv.gateway.log.DebugContext(srv.ctx, "TLS handshake with a mail client failed", "remote",
 				conn.RemoteAddr().String(), "err", err)
+			if srv.port.isFilter() && srv.port.Connector == nil {
+				cc.report(errClientHandshake)
+			}
 			return false
 		}
 		conn.SetDeadline(time.Time{})

@@ -38,6 +38,9 @@ type session struct {
 	idleHop         *smtpclient.Hop    // a connection to reuse for the next message, or nil
 	idleHopTarget   smtpclient.NextHop // where idleHop leads; unused by filters, which have one next hop
 	tx              *transaction       // nil outside a mail transaction
+	received        *delivery          // set from DATA to the end of the transaction
+	postponed       postponement
+	nextHopErr      error // why a filter that postpones errors could not connect at LHLO
 }
 
 // newSession creates go-smtp's session for a connection. A trusted MTA counts as authenticated from the start.
@@ -203,7 +206,7 @@ func (s *session) Mail(_ string, opts *smtp.MailOptions) (err error) {
 		return errUntrustedPeer
 	case !s.authenticated:
 		return errAuthRequired
-	case s.tx != nil:
+	case s.cc.inTransaction:
 		return errNestedMail
 	}
 
@@ -216,6 +219,11 @@ func (s *session) Mail(_ string, opts *smtp.MailOptions) (err error) {
 	}
 
 	tx, reply, err := s.begin(mail)
+	err = s.srv.port.deferRelayRefusal(err)
+	if s.srv.port.postpones(err) {
+		s.postponeMail(mail.from, err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -255,11 +263,20 @@ func (s *session) Rcpt(_ string, _ *smtp.RcptOptions) (err error) {
 	if to == "" {
 		return errBadPath
 	}
+	if s.postponed.err != nil {
+		s.postponeRecipient(to, s.postponed.err)
+		return nil
+	}
 	if err := s.tx.checkRecipientLimit(len(s.tx.sentMessage.Recipients) + 1); err != nil {
 		return err
 	}
 
 	reply, err := s.tx.rcpt(to, s.forwardedParams(to, rcptParams))
+	err = s.srv.port.deferRelayRefusal(err)
+	if s.srv.port.postpones(err) {
+		s.postponeRecipient(to, err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -281,10 +298,21 @@ func (s *session) Data(io.Reader) (err error) {
 	defer s.expandLMTPReplies()
 	defer s.convertError("message rejected", &err)
 	defer s.recoverPanic(&err)
+	if len(s.forwardedRecipients()) == 0 {
+		return s.deferPostponed()
+	}
+	s.received = s.tx.delivery
 	reply, err := s.tx.deliver(s.cc.body, s.cc.body)
 	if err != nil {
-		return err
+		return s.srv.port.deferRelayRefusal(err)
 	}
+
+	deferral := s.tx.groupDeferral
+	if len(s.postponed.recipients) > 0 {
+		deferral = s.postponed.recipients[0].err
+		s.received.attempt.To = s.postponed.addresses()
+	}
+	s.reportAttempt(deferral)
 	s.cc.replyOverride = reply.Wire()
 	// go-smtp takes a custom reply only in the form of an error, even if it is positive.
 	return &smtp.SMTPError{Code: reply.Code, EnhancedCode: reply.EnhancedCode}
@@ -296,16 +324,19 @@ func (s *session) expandLMTPReplies() {
 	if !s.srv.port.LMTP || s.cc.replyOverride == nil {
 		return
 	}
-	overallReply := s.cc.replyOverride
-	s.cc.replyOverride = []byte{} // not nil, so go-smtp's reply is suppressed even if none is left
-	for i := range s.tx.sentMessage.Recipients {
+	var replies [][]byte
+	for i := range s.forwardedRecipients() {
 		if i < s.tx.repliesSent {
 			continue
 		}
-		reply := overallReply
+		reply := s.cc.replyOverride
 		if i < len(s.tx.replies) {
 			reply = s.tx.replies[i].Wire()
 		}
+		replies = append(replies, reply)
+	}
+	s.cc.replyOverride = []byte{} // not nil, so go-smtp's reply is suppressed even if none is left
+	for _, reply := range s.postponed.insertReplies(replies) {
 		s.cc.replyOverride = append(s.cc.replyOverride, reply...)
 	}
 }
@@ -314,6 +345,8 @@ func (s *session) expandLMTPReplies() {
 func (s *session) Reset() {
 	s.cc.inTransaction = false
 	s.cc.xforward = nil
+	s.received = nil
+	s.postponed = postponement{}
 	if s.tx != nil {
 		if hop := s.tx.upstream.detach(s.srv.ctx); hop != nil {
 			s.setIdleHop(hop, s.tx.upstream.target)
@@ -343,13 +376,17 @@ func (s *session) recoverPanic(err *error) {
 	}
 }
 
-// convertError replaces *err with an SMTP error for go-smtp, unless it is nil or already is one.
+// convertError reports the failure of MAIL, RCPT or DATA, and replaces *err with an SMTP error for go-smtp. It does nothing if
+// *err is nil or already is one.
 func (s *session) convertError(logMessage string, err *error) {
 	if _, ok := (*err).(*smtp.SMTPError); ok || *err == nil {
 		return
 	}
+	s.reportAttempt(*err)
 	*err = s.reject(logMessage, *err)
 }
+
+func (s *session) reportAttempt(err error) { s.srv.reportAttempt(s.cc.RemoteAddr(), s.received, err) }
 
 // reject logs err and arranges for its reply to be sent to the client.
 func (s *session) reject(logMessage string, err error) error {

@@ -24,6 +24,7 @@ type transaction struct {
 	replies       []smtpclient.Reply // per-recipient replies, for LMTP
 	repliesSent   int                // how many of them were already sent with writeReply
 	writeReply    func(string) error // LMTP only: sends a reply to the client at once
+	groupDeferral error              // incoming mail: why some of the recipients must wait
 	owners        []Sender           // incoming mail: the account of each recipient
 	receivedField func(SentMessageID) []byte
 	beforeSending func() error // if set, it runs just before the final dot
@@ -33,8 +34,12 @@ type transaction struct {
 
 // begin looks up the next hop, connects and sends MAIL. It returns the next hop's reply.
 func (s *session) begin(mail envelope) (*transaction, smtpclient.Reply, error) {
+	if s.nextHopErr != nil {
+		return nil, smtpclient.Reply{}, s.nextHopErr
+	}
 	from := mail.from
-	cfg := s.srv.gateway.currentConfig()
+	d := s.newDelivery(from)
+	cfg := d.cfg
 	lookupCtx, stop := context.WithTimeout(s.srv.ctx, cfg.Timeouts.Command)
 	defer stop()
 	target, err := s.nextHop(lookupCtx, mail)
@@ -52,7 +57,7 @@ func (s *session) begin(mail envelope) (*transaction, smtpclient.Reply, error) {
 	}
 
 	t := &transaction{
-		delivery:     newDelivery(s.srv.ctx, cfg, s.log, &s.srv.port, s.sender, from),
+		delivery:     d,
 		messageLimit: s.srv.gateway.messageLimit,
 		server:       s.srv,
 	}
@@ -76,6 +81,10 @@ func (s *session) begin(mail envelope) (*transaction, smtpclient.Reply, error) {
 		return nil, smtpclient.Reply{}, err
 	}
 	return t, reply, nil
+}
+
+func (s *session) newDelivery(from string) *delivery {
+	return newDelivery(s.srv.ctx, s.srv.gateway.currentConfig(), s.log, &s.srv.port, s.sender, from)
 }
 
 // nextHop returns the next hop of the sender's mailbox or, if the port filters mail for an MTA, that of the port.
@@ -119,6 +128,7 @@ func (t *transaction) deliver(body *bodyReader, content io.Reader) (smtpclient.R
 	started := time.Now()
 	releaseSlot, err := t.messageLimit.acquireSlot(t.upstream.ctx, body)
 	if err != nil {
+		t.skimHeader(content)
 		return smtpclient.Reply{}, err
 	}
 	defer releaseSlot()

@@ -237,6 +237,12 @@ func (m *Message) Subject() string {
 	return decodeUnstructured(field.Value())
 }
 
+// Subject returns the decoded Subject field as it was received.
+func (h *Header) Subject() string {
+	field, _ := h.First("Subject")
+	return decodeUnstructured(field.Value())
+}
+
 // RespondsTo reports whether the header is that of a reply to, or a forward of, the message with the given Message-ID
 // (without angle brackets) and decoded subject. Either may be empty.
 func (h *Header) RespondsTo(messageID, subject string) bool {

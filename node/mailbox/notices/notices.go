@@ -17,7 +17,6 @@ import (
 	"github.com/valise-mail/valise/internal/base/lifecycle"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/mailgw"
-	"github.com/valise-mail/valise/node/mailbox"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -85,8 +84,7 @@ func SendNow(ctx context.Context, update UpdateFunc, n Notice) error {
 
 func (n Notice) attempt(ctx context.Context) (Outcome, error) {
 	err := n.Send(ctx)
-	// A missing route has a permanent status for mail clients, but ends when an operator sets one up.
-	isPermanent := mailgw.Refused(err) && !errors.Is(err, mailbox.ErrNoSystemRoute) || errors.Is(err, ErrUndeliverable)
+	isPermanent := mailgw.Refused(err) || errors.Is(err, ErrUndeliverable)
 	switch {
 	case err == nil:
 		return Sent, nil

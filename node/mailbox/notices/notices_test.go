@@ -74,7 +74,7 @@ func TestNoticeIsRetriedUnlessItsFailureIsPermanent(t *testing.T) {
 		"sent":          {nil, untilExpiry[:1], Sent},
 		"outage":        {errors.New("connection refused"), untilExpiry, GivenUp},
 		"no route":      {mailbox.ErrNoSystemRoute, untilExpiry, GivenUp},
-		"refused":       {mailgw.ErrNoServer, untilExpiry[:1], GivenUp},
+		"refused":       {mailgw.ErrNotYours, untilExpiry[:1], GivenUp},
 		"undeliverable": {fmt.Errorf("disabled: %w", ErrUndeliverable), untilExpiry[:1], GivenUp},
 	} {
 		t.Run(name, func(t *testing.T) {
