@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"context"
 	"net"
 	"os"
 	"slices"
@@ -9,8 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/valise-mail/valise/mailgw"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/health/checks"
+	"github.com/valise-mail/valise/node/mail/heldmail"
 	"github.com/valise-mail/valise/node/mail/mailrules"
 	"github.com/valise-mail/valise/node/mail/mailserver"
 	"github.com/valise-mail/valise/node/mailbox"
@@ -26,6 +30,11 @@ func (c *Config) spoolDir() string {
 		return os.TempDir()
 	}
 	return c.Dir
+}
+
+func (n *Node) openHeldMail(context.Context) error {
+	n.HeldMail = heldmail.Open(n.Links, n.MailStats.RecordDeferral)
+	return nil
 }
 
 // openMail creates the mail gateway. It serves only the in-process listener for messages composed in Valise; the
@@ -68,6 +77,7 @@ func (n *Node) openMail() error {
 		// Ended is called when the next mail server has, or may have, accepted a message with links.
 		Ended:     n.Publisher.Ended,
 		Report:    n.MailStats.Record,
+		Attempted: n.HeldMail.Record,
 		Refused:   func() { n.AuditLog.Count(adminlog.LoginRefused) },
 		Allowance: n.Mailboxes.SendLimiter,
 		Dial:      n.cfg.dial,
@@ -177,6 +187,44 @@ func (n *Node) filterPort(f mailserver.Filter) (mailgw.Port, error) {
 		port.Connector.CreateAccount = n.Mailboxes.CreateHostedAccount
 	}
 	return port, err
+}
+
+// RemoteFilter describes the node's first filter for outgoing mail, other than a connector. See DescribeFilter.
+func (c *Config) RemoteFilter() api.MailFilter {
+	for i, f := range c.filters() {
+		if f.Direction == "out" && !f.IsConnector() {
+			return c.DescribeFilter(c.Mail.Filters[i])
+		}
+	}
+	return api.MailFilter{}
+}
+
+// DescribeFilter returns the facts about a filter that its mail server needs, or zero if that server is on this machine.
+func (c *Config) DescribeFilter(f Filter) api.MailFilter {
+	filter := mailserver.Filter{FilterSettings: mailserver.FilterSettings(f)}
+	if !filter.IsRemote() {
+		return api.MailFilter{}
+	}
+	return filter.Describe(c.certifiedName())
+}
+
+// certifiedName returns a host name for which the node's certificate is valid.
+func (c *Config) certifiedName() string {
+	names := append(c.Names(), c.mailHostname())
+	if c.TLS.Cert == "" {
+		return names[0]
+	}
+	cert := c.certificate(c.log())
+	if err := cert.Load(); err != nil { // the health checks report it
+		return names[0]
+	}
+	leaf := cert.Leaf()
+	for _, name := range slices.Concat(names, leaf.DNSNames) {
+		if leaf.VerifyHostname(name) == nil {
+			return name
+		}
+	}
+	return cmp.Or(leaf.Subject.CommonName, names[0])
 }
 
 // Secrets reads a connector's secret file. The newest secret is last.

@@ -27,6 +27,7 @@ import (
 	"github.com/valise-mail/valise/node/links/linkaccess"
 	"github.com/valise-mail/valise/node/links/linknotices"
 	"github.com/valise-mail/valise/node/links/publisher"
+	"github.com/valise-mail/valise/node/mail/heldmail"
 	"github.com/valise-mail/valise/node/mail/mailstats"
 	"github.com/valise-mail/valise/node/mail/outbox"
 	"github.com/valise-mail/valise/node/mailbox"
@@ -67,6 +68,7 @@ type Node struct {
 	AuditLog    *auditlog.Log
 
 	Outbox     *outbox.Outbox
+	HeldMail   *heldmail.Service
 	MailStats  *mailstats.Service
 	Retention  *retention.Retention
 	federation federation
@@ -109,6 +111,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		{"open the drives", n.Folders.Open},
 		{"start indexing", n.Folders.Searcher.Start},
 		{"open the mail statistics", n.MailStats.Open},
+		{"open the list of held mail", n.openHeldMail},
 		{"open the outbox", n.startOutbox},
 		{"start federation", n.startFederation},
 		{"list the services", n.listServices},

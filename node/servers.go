@@ -207,7 +207,10 @@ func (n *Node) serveRedirects(l net.Listener) error {
 }
 
 func (n *Node) metrics() metrics.Server {
-	return metrics.Server{Cluster: n.Cluster, Blobs: n.Blobs, Library: n.Library, Fallback: n.Fallback, Health: n.Collector, Mail: n.MailStats}
+	return metrics.Server{
+		Cluster: n.Cluster, Blobs: n.Blobs, Library: n.Library, Fallback: n.Fallback, Health: n.Collector,
+		Mail: n.MailStats, HeldMail: n.HeldMail,
+	}
 }
 
 func (n *Node) serveMetrics(l net.Listener) error {

@@ -55,6 +55,7 @@ func (n *Node) listServices(context.Context) error {
 		n.Mailboxes.Parts(),
 		mailrules.Parts(n.localMailRules),
 		n.MailStats.Parts(),
+		n.HeldMail.Parts(),
 		n.Outbox.Parts(),
 		n.servers.composer.Parts(),
 		n.Slimming.Parts(),

@@ -147,6 +147,7 @@ func (s *settings) publishJob(c *cluster.Cluster) lifecycle.Job {
 			err = c.PublishSettings(ctx, cluster.SettingsRecord{
 				TOML: text, MailHostname: config.Mail.Hostname, Connectors: mailserver.ConnectorDomains(config.filters()),
 				MailSystem: config.Mail.System, HasFilter: config.hasOutgoingFilter(), RelayDomains: mailserver.RelayDomains(config.filters()),
+				RemoteFilter: config.RemoteFilter(),
 			})
 			if err != nil {
 				return err

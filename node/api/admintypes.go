@@ -293,7 +293,18 @@ type MemberStatus struct {
 	LedgerAge *float64 `json:"ledger_age_seconds,omitempty"`
 	Stale     bool     `json:"stale,omitempty"` // the node is connected, but does not follow the ledger
 
-	Space NodeSpace `json:"space,omitzero"`
+	Space      NodeSpace  `json:"space,omitzero"`
+	MailFilter MailFilter `json:"mail_filter,omitzero"`
+}
+
+// A MailFilter describes a node's filter for outgoing mail to a mail server on another machine. Its CBOR form is part of the
+// node's published settings.
+type MailFilter struct {
+	Protocol string `json:"protocol" cbor:"1,keyasint"`
+	Address  string `json:"address" cbor:"2,keyasint"`                      // host:port, at which the mail server reaches it
+	NextHop  string `json:"next_hop,omitempty" cbor:"3,keyasint,omitempty"` // as in the config
+	Source   string `json:"source,omitempty" cbor:"4,keyasint,omitempty"`   // the IP address from which it returns mail
+	TLSName  string `json:"tls_name,omitempty" cbor:"5,keyasint,omitempty"` // a name in its certificate
 }
 
 // ReplicationStatus summarises the cluster's replicas. Wanted, Ack and Patience are as in ReplicationPolicy.

@@ -78,6 +78,7 @@ type MailDecision struct {
 	MoreParts   int                `json:"more_parts,omitempty"`  // the number of parts that are not listed
 
 	RuleLinksAll bool `json:"rule_links_all,omitempty"` // Rule requires links for attachments of any size
+	Deferred     bool `json:"deferred,omitempty"`       // it got a temporary error, and Reason is the cause
 
 	SentMessage string   `json:"sending,omitempty"`    // the ID of the sent-message record, if it has links
 	MessageID   string   `json:"message_id,omitempty"` // from that record; only in the results of a search

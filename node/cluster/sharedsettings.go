@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/valise-mail/valise/internal/ledger/records"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -30,11 +31,12 @@ type SettingsRecord struct {
 	MailSystem   string              `cbor:"5,keyasint,omitempty"`
 	HasFilter    bool                `cbor:"6,keyasint,omitempty"` // for outgoing mail; a connector counts
 	RelayDomains []string            `cbor:"7,keyasint,omitempty"` // it can send from these without a password
+	RemoteFilter api.MailFilter      `cbor:"8,keyasint,omitzero"`
 	replication.Unknown
 }
 
 func (r SettingsRecord) hasSameSettings(other SettingsRecord) bool {
-	return r.TOML == other.TOML && r.MailHostname == other.MailHostname &&
+	return r.TOML == other.TOML && r.MailHostname == other.MailHostname && r.RemoteFilter == other.RemoteFilter &&
 		r.MailSystem == other.MailSystem && r.HasFilter == other.HasFilter && slices.Equal(r.RelayDomains, other.RelayDomains) &&
 		maps.EqualFunc(r.Connectors, other.Connectors, slices.Equal)
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -44,6 +45,15 @@ func TestSettingsRecordWithRelayGolden(t *testing.T) {
 	var got SettingsRecord
 	err := replication.Unmarshal([]byte("\xa2\x01\x65paris\x07\x81\x6bexample.org"), &got)
 	if err != nil || !got.hasSameSettings(SettingsRecord{RelayDomains: []string{"example.org"}}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestSettingsRecordWithRemoteFilterGolden(t *testing.T) {
+	var got SettingsRecord
+	err := replication.Unmarshal([]byte("\xa2\x01\x65paris\x08\xa5\x01\x64lmtp\x02\x63a:1\x03\x63b:2\x04\x63::1\x05\x61c"), &got)
+	want := api.MailFilter{Protocol: "lmtp", Address: "a:1", NextHop: "b:2", Source: "::1", TLSName: "c"}
+	if err != nil || got.RemoteFilter != want {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

@@ -53,6 +53,7 @@ var fullNodeProtocols = map[string]map[string]dht.Class{
 		"audit/1":            dht.Member,
 		"mail-relay/1":       dht.Member,
 		"system-mail/1":      dht.Member,
+		"held-mail/1":        dht.Member,
 		"mailstats/1":        dht.Member,
 		"text/2":             dht.Member,
 	},

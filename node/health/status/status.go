@@ -200,6 +200,14 @@ func (r *Reporter) memberStatus(m cluster.Member, leader peer.ID, ownLedgerAge f
 		}
 	}
 
+	settings, err := records.Read(r.Cluster.Ledger, func(tx *replication.Tx) (cluster.SettingsRecord, error) {
+		return cluster.SettingsOf(tx, m.ID)
+	})
+	if err != nil {
+		return member, err
+	}
+	member.MailFilter = settings.RemoteFilter
+
 	member.LedgerAge = r.Cluster.LedgerAge(m.ID, ownLedgerAge)
 	member.Stale = member.LedgerAge != nil && ledgerIsStale(*member.LedgerAge, r.started())
 	if report, ok := r.Cluster.Contacts.ReportOf(m.ID); ok {
@@ -214,7 +222,6 @@ func (r *Reporter) memberStatus(m cluster.Member, leader peer.ID, ownLedgerAge f
 
 	// The node is meant to store no replicas, so count the files that still depend on it. For a witness (a node that
 	// only votes) this happens on every call, so the count must stay cheap.
-	var err error
 	member.Left, err = r.count(m.ID, func(tx *replication.Tx) (int, error) { return r.Blobs.Replicas.Drained(tx, m.ID) })
 	return member, err
 }

@@ -31,6 +31,18 @@ func (s *Service) Record(report mailreport.Report) {
 	lifecycle.Wake(s.changed)
 }
 
+// RecordDeferral logs a temporary error for a message whose header is known. It waits for no write.
+func (s *Service) RecordDeferral(a mailreport.Attempt) {
+	digest := auditchain.MessageDigest(a.MessageID)
+	if digest == nil {
+		return
+	}
+	decision := api.MailDecision{At: s.Cluster.Clock().UTC(), Deferred: true, Reason: string(a.Cause)}
+	tags := s.tagsOfReport(mailreport.Report{Account: a.Account, From: a.From, To: a.To, Incoming: a.Incoming})
+	s.decisions.Add(digest, decision, tags...)
+	lifecycle.Wake(s.changed)
+}
+
 func (s *Service) count(day date, report mailreport.Report) {
 	c := counts{Messages: 1, Attachments: int64(len(report.Files)), KeptOutBytes: report.BytesKeptOut()}
 	if len(report.Files) == 0 {

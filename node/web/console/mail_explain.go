@@ -16,7 +16,7 @@ const maxExplainedParts = 200
 type decisionView struct {
 	Lang                   i18n.Lang
 	Linked                 int
-	Observed               bool
+	Observed, Deferred     bool
 	Reason, Rule, ModeRule string
 	Attachments            []decisionPart
 	MoreParts              int

@@ -56,3 +56,24 @@ func reasonText[R ~string](lang i18n.Lang, reason R) string {
 func reasonWithRule[R ~string](lang i18n.Lang, reason R, rule string, ruleLinksAll bool) string {
 	return mailreport.Reason(reason).NameRule(lang, reasonText(lang, reason), rule, ruleLinksAll)
 }
+
+var causeMessages = map[mailreport.Cause]i18n.Key{
+	mailreport.CauseQuota:        "console.mail.cause.quota",
+	mailreport.CauseNoSpace:      "console.mail.cause.no_space",
+	mailreport.CauseCluster:      "console.mail.cause.cluster",
+	mailreport.CauseVirusScanner: "console.mail.cause.virus_scanner",
+	mailreport.CauseDLPScanner:   "console.mail.cause.dlp_scanner",
+	mailreport.CauseNextHop:      "console.mail.cause.next_hop",
+	mailreport.CauseClient:       "console.mail.cause.client",
+	mailreport.CauseSettings:     "console.mail.cause.settings",
+	mailreport.CauseLimit:        "console.mail.cause.limit",
+	mailreport.CauseOther:        "console.mail.cause.other",
+}
+
+// causeText explains why a message was deferred.
+func causeText(lang i18n.Lang, cause mailreport.Cause) string {
+	if key, ok := causeMessages[cause]; ok {
+		return lang.T(key)
+	}
+	return cause.Sentence()
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
+	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/mail/mailtrace"
@@ -105,6 +106,9 @@ func (v *traceView) load(r *request) error {
 			if s.Decision.Unconfirmed {
 				title = r.T("audit.event.mail.unknown")
 			}
+			if s.Decision.Deferred {
+				title = r.T("console.mail.decision.deferred")
+			}
 			v.Decisions = append(v.Decisions, loggedDecision(r.lang, s.Decision))
 		}
 		v.Steps = append(v.Steps, traceStep{s.At, cmp.Or(s.NodeName, s.Node), title, abridge(people), s.Times})
@@ -113,6 +117,9 @@ func (v *traceView) load(r *request) error {
 }
 
 func loggedDecision(lang i18n.Lang, d *api.MailDecision) decisionView {
+	if d.Deferred {
+		return decisionView{Lang: lang, Deferred: true, Reason: causeText(lang, mailreport.Cause(d.Reason))}
+	}
 	v := decisionView{
 		Lang: lang, Linked: d.Linked, Observed: d.Observed, Reason: reasonWithRule(lang, d.Reason, d.Rule, d.RuleLinksAll),
 		Rule: d.Rule, ModeRule: d.ModeRule, MoreParts: d.MoreParts,

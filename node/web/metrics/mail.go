@@ -39,3 +39,20 @@ func collectMail(out chan<- prometheus.Metric, counts api.MailCounts, prefix, sc
 		out <- prometheus.MustNewConstMetric(unchanged, prometheus.CounterValue, messages, string(reason))
 	}
 }
+
+// A causeCollector exports one figure for each cause of a temporary error.
+type causeCollector struct {
+	name, help string
+	kind       prometheus.ValueType
+	counts     func() map[mailreport.Cause]int64
+}
+
+func (c causeCollector) Describe(out chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, out) }
+
+func (c causeCollector) Collect(out chan<- prometheus.Metric) {
+	desc := prometheus.NewDesc(c.name, c.help, []string{"cause"}, nil)
+	counts := c.counts()
+	for _, cause := range mailreport.Causes() {
+		out <- prometheus.MustNewConstMetric(desc, c.kind, float64(counts[cause]), string(cause))
+	}
+}

@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/node/health"
 	"github.com/valise-mail/valise/node/links/linkaccess"
 	"github.com/valise-mail/valise/node/links/publisher"
+	"github.com/valise-mail/valise/node/mail/heldmail"
 	"github.com/valise-mail/valise/node/mail/mailstats"
 	"github.com/valise-mail/valise/node/storage/blobs"
 	"github.com/valise-mail/valise/node/web"
@@ -34,6 +35,7 @@ type Server struct {
 	Fallback *publisher.Fallback
 	Health   *health.Collector
 	Mail     *mailstats.Service
+	HeldMail *heldmail.Service
 }
 
 // Handler serves the read-only endpoints /metrics, /healthz (the process is alive) and /readyz (the node can
@@ -106,6 +108,14 @@ func (s Server) newRegistry() *prometheus.Registry {
 		Help: "Number of panics in background jobs, requests and mail sessions since this node started.",
 	}, func() float64 { return float64(s.Cluster.Lifecycle.Panics()) }))
 	reg.MustRegister(mailCollector(s.Mail.SinceStart))
+	reg.MustRegister(causeCollector{
+		name: "valise_mail_deferred_total", kind: prometheus.CounterValue, counts: s.HeldMail.Deferrals,
+		help: "Number of temporary errors with which this node has answered mail since it started, by cause.",
+	})
+	reg.MustRegister(causeCollector{
+		name: "valise_mail_held_messages", kind: prometheus.GaugeValue, counts: s.HeldMail.Held,
+		help: "Number of messages that wait in a mail server's queue because the cluster has deferred them, by cause.",
+	})
 
 	report := cachedHealth(s.Health.Report)
 	for _, f := range healthGauges {

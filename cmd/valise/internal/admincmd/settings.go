@@ -82,12 +82,29 @@ valise sharing policy --require either --public-links group:Marketing`,
 		fmt.Fprintf(c.Stdout, "Required protection: %s\n", protection)
 		fmt.Fprintf(c.Stdout, "Public links:        %s\n", s.PublicLinks)
 		fmt.Fprintf(c.Stdout, "Suggest colleagues:  %s\n", cli.YesOrNo(s.SuggestColleagues))
-		fmt.Fprintf(c.Stdout, "Mail fallback:       %s\n", cli.YesOrNo(s.MailFallback))
+		fmt.Fprintf(c.Stdout, "Mail fallback:       %s\n", describeFallback(s))
 		fmt.Fprintf(c.Stdout, "User slimming:       %s\n", cli.YesOrNo(s.UserSlimming))
 		fmt.Fprintf(c.Stdout, "Protect internal:    %s\n", cli.YesOrNo(s.ProtectInternal))
 		fmt.Fprintf(c.Stdout, "Access requests:     %s\n", cli.YesOrNo(s.AccessRequests))
 		return nil
 	},
+}
+
+// describeFallback says whether the mail fallback applies, which the other settings can prevent.
+func describeFallback(s api.Settings) string {
+	switch {
+	case !s.MailFallback:
+		return "no"
+	case s.MaxExpiryDays > 0:
+		return "on, but ruled out by the maximum expiry"
+	case s.Require != "none":
+		return "on, but ruled out by the required protection"
+	case s.PublicLinks == "nobody":
+		return "on, but ruled out because nobody may create public links"
+	case s.PublicLinks != "everyone":
+		return "only for those who may create public links"
+	}
+	return "yes"
 }
 
 type brandingCall struct {

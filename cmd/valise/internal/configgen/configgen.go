@@ -13,6 +13,7 @@ import (
 	"text/template"
 
 	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
 )
 
 //go:embed *.tmpl
@@ -24,6 +25,9 @@ type Values struct {
 	Program string // path of the valise binary
 	User    string // system user that runs the node
 	Secret  string // the newest secret of the connector that is being configured; set by Write
+
+	// Members is nil if the node is not running.
+	Members []api.MemberStatus
 }
 
 // Write generates the named configuration. name is the base name of a template, or "dashboard".
@@ -44,7 +48,7 @@ func Write(w io.Writer, name string, v Values) error {
 		"socket": postfixSocket,
 		"host":   host,
 		"unit":   quoteForSystemd,
-	}).ParseFS(files, name+".tmpl")
+	}).ParseFS(files, name+".tmpl", "postfixclient.tmpl")
 	if err != nil {
 		return err
 	}

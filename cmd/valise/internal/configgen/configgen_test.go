@@ -2,9 +2,11 @@ package configgen
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/valise-mail/valise/node"
+	"github.com/valise-mail/valise/node/api"
 )
 
 func TestPostfixReachesWildcardListenersOnLoopback(t *testing.T) {
@@ -19,6 +21,34 @@ func TestPostfixReachesWildcardListenersOnLoopback(t *testing.T) {
 	for listener, want := range tests {
 		if got := postfixSocket(listener); got != want {
 			t.Errorf("postfixSocket(%q) = %q, want %q", listener, got, want)
+		}
+	}
+}
+
+func TestPostfixSettingsListTheNodesThatServeIt(t *testing.T) {
+	v := Values{Config: node.DefaultConfig(0)}
+	v.Mail.Hostname = "berlin.example.org"
+	v.Mail.Filters = []node.Filter{{
+		Listen: "192.0.2.10:10025", Protocol: "lmtp", Direction: "out", NextHop: "mail.example.org:10026", Peers: []string{"127.0.0.1/32"},
+	}}
+	paris := api.MailFilter{
+		Protocol: "lmtp", Address: "[2001:db8::2]:10025", NextHop: "mail.example.org:10026", Source: "2001:db8::2", TLSName: "*.example.net",
+	}
+	ofAnotherServer := api.MailFilter{Protocol: "lmtp", Address: "192.0.2.30:10025", NextHop: "mx.example.org:10026", Source: "192.0.2.30"}
+	v.Members = []api.MemberStatus{{MailFilter: paris}, {MailFilter: ofAnotherServer}, {Name: "without a filter"}}
+
+	var out strings.Builder
+	if err := Write(&out, "postfix", v); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{
+		"  -o content_filter=valise:inet:[192.0.2.10]:10025,[ipv6:2001:db8::2]:10025",
+		"  -o lmtp_tls_secure_cert_match=berlin.example.org,.example.net",
+		"10026 inet n - n - - smtpd",
+		"  -o mynetworks=192.0.2.10,[2001:db8::2]",
+	} {
+		if !strings.Contains(out.String(), "\n"+line+"\n") {
+			t.Errorf("%q is missing from:\n%s", line, &out)
 		}
 	}
 }

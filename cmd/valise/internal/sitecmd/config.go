@@ -130,8 +130,9 @@ listeners. Comments describe the changes that valise.toml needs.`,
 		name: "postfix", short: "print the Postfix settings for filtering outgoing mail",
 		long: `
 Prints the settings for main.cf and master.cf that make Postfix pass outgoing mail
-through this node. If the node has no filter for outgoing mail yet, it prints the
-section to add to valise.toml instead.`,
+through this node. If Postfix is on another machine, they include all nodes that
+have a filter with the same next hop. If the node has no filter for outgoing mail
+yet, it prints the section to add to valise.toml instead.`,
 		example: `valise config postfix`,
 	},
 	{
@@ -170,10 +171,14 @@ func snippetCommands() []command {
 				c.Flags.BoolVar(&c.opt.packaged, "packaged", false,
 					"use the settings of a new installation from the Debian package instead of this node's")
 			},
-			Run: func(_ context.Context, c *call) error {
+			Run: func(ctx context.Context, c *call) error {
 				v, err := c.templateValues(c.opt.packaged)
 				if err != nil {
 					return err
+				}
+				if s.name == "postfix" && v.RemoteFilter().Address != "" {
+					status, _ := c.Client().Status(ctx) // the output says so if the other nodes are unknown
+					v.Members = status.Members
 				}
 				return configgen.Write(c.Stdout, s.name, v)
 			},

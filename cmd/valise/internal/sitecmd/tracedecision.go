@@ -34,6 +34,9 @@ func eventsOf(trace mailtrace.Trace) (events []api.AuditEvent) {
 
 // describeDecision returns a summary, followed by a line for each attachment.
 func describeDecision(d api.MailDecision) string {
+	if d.Deferred {
+		return "deferred the message with a temporary error (" + d.Reason + "): " + mailreport.Cause(d.Reason).Sentence()
+	}
 	summary := "left the message unchanged " + describeReason(d, d.Reason)
 	if d.Linked > 0 {
 		summary = "linked " + output.Plural(d.Linked, "attachment")

@@ -38,7 +38,7 @@ const (
 )
 
 // socketReplacements creates a directory for sockets with the manual's permissions, and returns the old, new pairs that
-// move the manual's sockets there.
+// move the manual's sockets there, and port 465 to a free address.
 func socketReplacements(t testing.TB) []string {
 	t.Helper()
 	daemon.Program(t, "postfix", "postfix")
@@ -46,7 +46,11 @@ func socketReplacements(t testing.TB) []string {
 	if out, err := exec.Command("install", "-d", "-g", "postfix", "-m", "2750", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return []string{"unix:/var/spool/postfix/valise", "unix:" + dir, "unix:valise", "unix:" + dir}
+	return []string{
+		"unix:/var/spool/postfix/valise", "unix:" + dir,
+		"unix:valise", "unix:" + dir,
+		"submissions inet", daemon.FreeAddr(t) + " inet",
+	}
 }
 
 // A docConfig holds the configuration snippets under one heading of docs/admin/mail-filters.md, by file name.

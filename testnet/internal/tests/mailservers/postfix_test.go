@@ -30,6 +30,10 @@ type postfixConfig struct {
 	Master []string
 	// TrustedRelay omits postfixSubmission, so that clients on loopback can send as anyone without a login.
 	TrustedRelay bool
+	// Files are copied into the configuration directory.
+	Files []string
+	// Wrapper, if set, is the command that runs Postfix on another machine, with its usual port 25. The caller waits for it.
+	Wrapper []string
 }
 
 // A postfix is a running Postfix that receives mail at the loopback address Addr.
@@ -121,6 +125,9 @@ func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	}
 
 	mta := &postfix{Addr: daemon.FreeAddr(t), dir: daemon.TempDir(t)}
+	if c.Wrapper != nil {
+		mta.Addr = "smtp"
+	}
 	data := filepath.Join(mta.dir, "data")
 	for _, dir := range []string{"conf", "queue", "data"} {
 		check(t, os.Mkdir(filepath.Join(mta.dir, dir), 0o755))
@@ -151,6 +158,12 @@ func startPostfix(t testing.TB, c postfixConfig) *postfix {
 	master := mta.Addr + " inet n - n - - smtpd\n" + postfixMaster + strings.Join(c.Master, "\n") + "\n"
 	check(t, os.WriteFile(filepath.Join(conf, "master.cf"), []byte(master), 0o644))
 
+	for _, file := range c.Files {
+		content, err := os.ReadFile(file)
+		check(t, err)
+		check(t, os.WriteFile(filepath.Join(conf, filepath.Base(file)), content, 0o600))
+	}
+
 	prepare := exec.CommandContext(t.Context(), control, "-c", conf, "check") // creates the queue directories
 	prepare.Stdout = t.Output()
 	prepare.Stderr = t.Output()
@@ -170,7 +183,11 @@ func startPostfix(t testing.TB, c postfixConfig) *postfix {
 
 	// The daemon loses its parent-death signal, so -e limits its lifetime in seconds.
 	program := filepath.Join(strings.TrimSpace(string(daemonDir)), "master")
-	mta.pid = daemon.Serve(t, addrs, program, "-s", "-e", "1200", "-c", conf)
+	command := append(slices.Clone(c.Wrapper), program, "-s", "-e", "1200", "-c", conf)
+	if c.Wrapper != nil {
+		addrs = nil
+	}
+	mta.pid = daemon.Serve(t, addrs, command[0], command[1:]...)
 	return mta
 }
 

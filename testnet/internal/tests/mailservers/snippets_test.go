@@ -49,9 +49,8 @@ func TestGeneratedFilterConfigWorks(t *testing.T) {
 
 	// Split the output at the comments that name each configuration file.
 	dovecotConf, incomingMain, _ := strings.Cut(printed("dovecot"), "# Postfix's main.cf\n")
-	outgoingMain, master, _ := strings.Cut(strings.TrimPrefix(printed("postfix"), "# main.cf\n"), "\n# master.cf\n")
-	snippets["main.cf"] = outgoingMain + incomingMain
-	snippets["master.cf"] = master
+	snippets["main.cf"] = incomingMain
+	snippets["master.cf"] = printed("postfix")
 
 	dovecot := startDovecot(t, dovecotConf)
 	cluster, ctx := snippets.startValise(t)
