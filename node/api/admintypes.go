@@ -200,6 +200,9 @@ type PutRequest struct {
 	// Otherwise only that link's recipients do.
 	Everywhere bool `json:"everywhere,omitempty"`
 
+	// Force lets an operator replace a locked file. That ends the lock, and tells its holder.
+	Force bool `json:"-"`
+
 	If *Condition `json:"if,omitempty"` // precondition on the file that gets a new version
 }
 

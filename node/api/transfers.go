@@ -34,6 +34,7 @@ func (s server) put(w http.ResponseWriter, r *http.Request, fn putFunc) {
 		Name:       q.Get("name"),
 		Replace:    q.Get("replace"),
 		Everywhere: q.Get("everywhere") != "",
+		Force:      q.Get("force") != "",
 	}
 	if terms := q.Get("terms"); terms != "" {
 		if err := json.Unmarshal([]byte(terms), &req.Terms); err != nil {
@@ -53,6 +54,9 @@ func (e endpoint) put(ctx context.Context, r PutRequest, content io.Reader) (res
 	q := url.Values{"account": {r.Account}, "name": {r.Name}, "replace": {r.Replace}, "terms": {string(terms)}}
 	if r.Everywhere {
 		q.Set("everywhere", "1")
+	}
+	if r.Force {
+		q.Set("force", "1")
 	}
 
 	// Package net/http has no error type for a body of the wrong length, so match its text.

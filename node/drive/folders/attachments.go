@@ -154,7 +154,8 @@ func (a Admin) putVersion(
 	if err != nil {
 		return api.PutDone{}, err
 	}
-	file, uploaded, err := a.Folders.Replace(ctx, conditional, account, target.File, mediaTypeOf(r.Name), content)
+	endsLocks := r.Force && a.By == ""
+	file, uploaded, err := a.Folders.replace(ctx, conditional, account, target.File, mediaTypeOf(r.Name), content, endsLocks)
 	if err != nil {
 		return api.PutDone{}, err
 	}
@@ -166,7 +167,7 @@ func (a Admin) putVersion(
 	}
 	if r.Everywhere {
 		for _, other := range target.SameContentFiles {
-			_, err := a.Folders.addVersion(ctx, a.Operator, account, other, &uploaded)
+			_, err := a.Folders.addVersion(ctx, a.Operator, account, other, &uploaded, endsLocks)
 			if err == nil {
 				err = a.Folders.Links.UpdatePinned(ctx, account, other, uploaded.Content.Root)
 			}
@@ -191,6 +192,13 @@ func (a Admin) putVersion(
 // is never pruned.
 func (f *Folders) Replace(
 	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, mediaType string, content io.Reader,
+) (filerecords.File, blobs.PlacedContent, error) {
+	return f.replace(ctx, actor, account, id, mediaType, content, false /* endsLocks */)
+}
+
+func (f *Folders) replace(
+	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, mediaType string, content io.Reader,
+	endsLocks bool,
 ) (file filerecords.File, uploaded blobs.PlacedContent, err error) {
 	err = f.Cluster.ViewFresh(ctx, filerecords.ErrNoFile, func(tx *replication.Tx) (err error) {
 		file, _, err = ownFile(tx, account, id)
@@ -203,7 +211,7 @@ func (f *Folders) Replace(
 	if err != nil {
 		return file, uploaded, err
 	}
-	file, err = f.addVersion(ctx, actor, account, id, &uploaded)
+	file, err = f.addVersion(ctx, actor, account, id, &uploaded, endsLocks)
 	if err == nil {
 		f.Blobs.CountUnrecorded(account, -uploaded.Content.Size)
 	}
@@ -213,13 +221,14 @@ func (f *Folders) Replace(
 // addVersion makes uploaded content the newest version of a file. One upload can be added to several files.
 func (f *Folders) addVersion(
 	ctx context.Context, actor operator.Operator, account authz.AccountID, id authz.FileID, uploaded *blobs.PlacedContent,
+	endsLocks bool,
 ) (file filerecords.File, err error) {
 	now := f.Cluster.Now()
 	err = f.record(ctx, account, account, uploaded, func(tx *replication.Tx) (err error) {
 		if err := cmp.Or(actor.Session.Check(tx), checkNotClosed(tx, actor, id, drivetree.Write)); err != nil {
 			return err
 		}
-		if actor.By == "" { // no lock delays an operator's correction
+		if endsLocks {
 			if err := drivetree.OverrideLocks(tx, id, now); err != nil {
 				return err
 			}

@@ -197,7 +197,13 @@ func TestHolderIsToldOfAnOperatorsChange(t *testing.T) {
 			return err
 		},
 		"replace": func(o *drawingOffice, file string) error {
-			_, err := o.Admin().Put(o.t.Context(), api.PutRequest{Account: o.ann.Address, Replace: file}, strings.NewReader("corrected"))
+			request := api.PutRequest{Account: o.ann.Address, Replace: file}
+			_, err := o.Admin().Put(o.t.Context(), request, strings.NewReader("corrected"))
+			if !errors.Is(err, errkind.Locked) || !strings.Contains(err.Error(), o.bob.Address) {
+				o.t.Fatalf("without force: %v", err)
+			}
+			request.Force = true
+			_, err = o.Admin().Put(o.t.Context(), request, strings.NewReader("corrected"))
 			return err
 		},
 	} {

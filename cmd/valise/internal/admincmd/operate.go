@@ -371,6 +371,7 @@ type putCall struct {
 	everywhere bool
 	name       string
 	terms      api.Terms
+	force      bool
 }
 
 var putCommand = cli.Spec[*putCall]{
@@ -399,6 +400,7 @@ valise put --account ann@example.org --replace "$LINK" report-fixed.pdf`,
 			"add a new version to this `FILE`, given by its ID or by a link to it")
 		c.Flags.BoolVar(&c.everywhere, "everywhere", false,
 			"with --replace and a link, also replace the same content in all other messages")
+		c.Flags.BoolVar(&c.force, "force", false, "with --replace, end a lock on the file, and tell its holder")
 		c.Flags.StringVar(&c.name, "name", "", "the `NAME` of the stored file (default: the last element of PATH)")
 		c.TermsFlags(&c.terms)
 		c.JSONFlag()
@@ -430,6 +432,7 @@ valise put --account ann@example.org --replace "$LINK" report-fixed.pdf`,
 			Name:       name,
 			Replace:    c.replace,
 			Everywhere: c.everywhere,
+			Force:      c.force,
 			Terms:      c.terms, // the link's recipients, expiry and other options
 		}
 		bar := progress.New(c.Stderr.Writer, info.Size())
