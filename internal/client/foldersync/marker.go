@@ -265,6 +265,8 @@ func Unsync(ctx context.Context, dir string) error {
 	if err := clearMarks(dir); err != nil {
 		return fmt.Errorf("make locked files writable: %w", err)
 	}
-	clearViewOnly(dir)
+	if err := clearViewOnly(dir); err != nil {
+		return fmt.Errorf("make read-only files writable: %w", err)
+	}
 	return os.RemoveAll(metaDir)
 }

@@ -99,19 +99,19 @@ func writeBits(umask fs.FileMode) fs.FileMode { return 0o200 | 0o022&^umask }
 
 // clearViewOnly makes the files writable that the saved state has marked. No engine may be running. A state that cannot be
 // read leaves them as they are.
-func clearViewOnly(dir string) {
+func clearViewOnly(dir string) error {
 	db, err := bbolt.Open(filepath.Join(dir, metaDirName, stateName), 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if err != nil {
-		return
+		return nil
 	}
 	defer db.Close()
 	root, err := localfs.Open(dir)
 	if err != nil {
-		return
+		return err
 	}
 	defer root.Close()
 
-	_ = db.View(func(tx *bbolt.Tx) error {
+	return db.View(func(tx *bbolt.Tx) error {
 		s := &state{db: db, tx: tx}
 		if s.bucket[itemBucket] = tx.Bucket([]byte{itemBucket}); s.bucket[itemBucket] == nil {
 			return nil
