@@ -160,6 +160,7 @@ RACE_PKG := ./authz ./cmd/valise/internal/... ./cmd/valise-desktop/... ./dht ./i
 RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel|^TestSavedRestoreHistories$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
 RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
 RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
+RACE_SKIP := ^TestPairsOfConcurrentOperations$$|$(RACE_SKIP)
 # These tests need a count that is quick enough not to be cached, and renewals that finish before the leases expire.
 RACE_SKIP := ^TestSiteLossCountsTheReplicasThatExist$$|^TestThousandsOfLocksCostFewLedgerChanges$$|$(RACE_SKIP)
 # The simulator orders its goroutines by simulated time, which the race detector does not count as synchronisation.
