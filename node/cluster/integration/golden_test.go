@@ -156,13 +156,21 @@ func TestUnfinishedMoveOf060IsCompleted(t *testing.T) {
 	nodetest.WantNoMiscounts(t, o.node)
 }
 
-// The scanner has passed one linked file, and blocked another.
-func TestDLPVerdictsOf060NeedNoNewScan(t *testing.T) {
+// The scanner has blocked one linked file.
+func TestDLPBlockOf060NeedsNoNewScan(t *testing.T) {
 	o := openOffice060(t)
 	o.scanner.Failing.Store(true)
-	nodetest.WantServed(t, o.link("passed.txt"), "harmless")
 	nodetest.WantServed(t, o.link("blocked.txt"), nodetest.LinkForbidden)
 	nodetest.WantServed(t, o.link("minutes.txt"), "503 Service Unavailable") // it has no verdict
+}
+
+// The scanner has passed another. That release also passed what the scanner could not read, so the file is scanned again.
+func TestDLPPassOf060IsRepeated(t *testing.T) {
+	o := openOffice060(t)
+	nodetest.WantServed(t, o.link("passed.txt"), "harmless")
+	if scans := o.scanner.Scans(); !slices.Contains(scans, "ann@example.org /passed.txt") {
+		t.Errorf("the scans %q lack the file", scans)
+	}
 }
 
 // An administrator has forbidden links for outsiders in Board.
