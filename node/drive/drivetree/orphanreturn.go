@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/format/filename"
 	"github.com/valise-mail/valise/replication"
 )
@@ -18,7 +19,7 @@ import (
 const RecoveredName = "Recovered"
 
 // ErrUnsuitable means that an orphan cannot return to a place.
-var ErrUnsuitable = errors.New("no suitable folder")
+var ErrUnsuitable = errkind.Errorf(errkind.Blocked, "no suitable folder")
 
 var returnsKey = []byte("tR")
 
