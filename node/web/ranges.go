@@ -49,8 +49,14 @@ func isFromStart(ranges string) bool {
 // safe for concurrent use.
 type Downloads struct {
 	mu      sync.Mutex
-	entries *lru.Cache[downloadKey, download]
+	entries downloadCache
 	begun   chan struct{} // closed and replaced when a client requests a first part
+}
+
+// A downloadCache hides the generic type of the cache, which every importer would compile again.
+type downloadCache interface {
+	Get(downloadKey) (download, bool)
+	Add(downloadKey, download) (hasEvicted bool)
 }
 
 // A downloadKey is a digest of the client, its program and the URL.
@@ -73,6 +79,8 @@ const (
 )
 
 // NewDownloads returns an empty Downloads.
+//
+//go:noinline
 func NewDownloads() *Downloads {
 	entries, _ := lru.New[downloadKey, download](maxDownloads) // fails only for a size below 1
 	return &Downloads{entries: entries, begun: make(chan struct{})}
