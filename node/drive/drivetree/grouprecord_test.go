@@ -2,6 +2,7 @@ package drivetree
 
 import (
 	"maps"
+	"slices"
 	"testing"
 )
 
@@ -16,5 +17,15 @@ func TestGoldenRenamedGroup(t *testing.T) {
 	}
 	if g, err := LoadGroup(ledger, "trade"); err != nil || g.Ref() != "Sales" || !g.Permanent {
 		t.Errorf("read %+v, %v", g, err)
+	}
+}
+
+func TestGroupsOfReadsAProvisionedGroup(t *testing.T) {
+	t.Parallel()
+	ledger := newMemLedger()
+	SaveGroup(ledger, Group{Name: "Sales", SCIM: SCIMGroup{ID: "1", DisplayName: "Sales"}})
+	AddToGroup(ledger, "Sales", "ann")
+	if names, err := GroupsOf(ledger, "ann"); err != nil || !slices.Equal(names, []string{"Sales"}) {
+		t.Errorf("got %q, %v", names, err)
 	}
 }

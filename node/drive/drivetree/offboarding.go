@@ -163,7 +163,7 @@ func RemoveLeaver(tx authz.ReadWriter, drive, account authz.AccountID, actor Act
 func GroupsOf(tx authz.Reader, account authz.AccountID) ([]string, error) {
 	var names []string
 	for _, folded := range idsWithPrefix(tx, drivePrefix(accountGroupKeys, account)) {
-		r := record{Name: string(folded)}
+		r := Group{Name: string(folded)}
 		if data, ok := tx.Get(append(slices.Clone(groupKeys), folded...)); ok {
 			if err := replication.Unmarshal(data, &r); err != nil {
 				return nil, fmt.Errorf("group %q: %w", folded, err)
