@@ -185,7 +185,7 @@ type record struct {
 	Hidden    *struct{} `cbor:"19,keyasint,omitempty"`
 	DeletedBy string    `cbor:"28,keyasint,omitempty"` // in the trash
 
-	ReturnNumber uint64 `cbor:"40,keyasint,omitempty"`
+	ReturnNumber uint64 `cbor:"29,keyasint,omitempty"`
 
 	Attributes
 

@@ -159,9 +159,9 @@ func (t *tracker) groupName(ref string) string {
 	if !ok {
 		data = t.before[string(key)]
 	}
-	var r record
-	if replication.Unmarshal(data, &r) != nil {
+	var g Group
+	if replication.Unmarshal(data, &g) != nil {
 		return ref
 	}
-	return r.Name
+	return g.Name
 }
