@@ -78,7 +78,7 @@ const prometheusScript = `
 		sed -n 's/^ *"expr": \(.*\),$/{record: panel, expr: \1},/p' dashboard.json
 		echo ']}]'
 	} >panels.yml
-	says '16 rules found' promtool check rules alerts.yml
+	says '17 rules found' promtool check rules alerts.yml
 	says '22 rules found' promtool check rules --lint none panels.yml
 
 	# The node exports every metric that they use.
