@@ -56,13 +56,13 @@ func TestPrintedSettingsServeARemotePostfixWhileANodeDies(t *testing.T) {
 		t.Errorf("port 25 accepts %d bytes, want %d", limit, postfixSizeLimit)
 	}
 	check(t, smtpClient.Quit())
-	stranger, err := gosmtp.NewClientStartTLS(s.dial("10026"), &tls.Config{InsecureSkipVerify: true})
+	untrustedClient, err := gosmtp.NewClientStartTLS(s.dial("10026"), &tls.Config{InsecureSkipVerify: true})
 	check(t, err)
-	err = stranger.SendMail(remoteSender, []string{recipient}, bytes.NewReader(compose(remoteSender, nil)))
+	err = untrustedClient.SendMail(remoteSender, []string{recipient}, bytes.NewReader(compose(remoteSender, nil)))
 	if !strings.Contains(fmt.Sprint(err), "Access denied") {
 		t.Errorf("a machine that is not a node relays through port 10026: got %v", err)
 	}
-	stranger.Close()
+	untrustedClient.Close()
 
 	s.send(tls.Client(s.dial("465"), &tls.Config{InsecureSkipVerify: true}), postfixSizeLimit)
 	s.waitForLinkedMessages(1)
