@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/format/filename"
@@ -14,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditlog"
 	"github.com/valise-mail/valise/node/drive/drivetree"
+	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/replication"
 )
@@ -76,6 +78,9 @@ func (c *change) apply(tx *replication.Tx) error {
 	if err != nil {
 		return err
 	}
+	if err := c.checkNotMoving(tx); err != nil {
+		return err
+	}
 
 	c.result.Name = c.entry.Name
 	switch {
@@ -89,12 +94,31 @@ func (c *change) apply(tx *replication.Tx) error {
 	return c.retireFile(tx)
 }
 
+// checkNotMoving fails during a move between drives. A file that has yet to follow its folder would seem to have been moved out by
+// a user, and would stay where it is.
+func (c *change) checkNotMoving(tx authz.Reader) error {
+	drives := []authz.AccountID{c.entry.Drive}
+	if folder, err := findFolder(tx, c.record.Parent); err == nil {
+		drives = append(drives, folder.Drive)
+	}
+	for _, drive := range drives {
+		isMoving, err := drivetree.IsMovingEntries(tx, drive)
+		if err != nil {
+			return err
+		}
+		if isMoving {
+			return drivetree.ErrMoving
+		}
+	}
+	return nil
+}
+
 // follow moves a file to the folder in which it now belongs, with any edits.
 func (c *change) follow(tx *replication.Tx) error {
 	if !c.record.isInFirstDrive(tx, c.entry) {
 		return nil // findTarget reports it
 	}
-	if result, err := misplacedResult(tx, c.Item, c.record, c.entry); err != nil || result.Pending != importtypes.Moved {
+	if result, err := misplacedResult(tx, c.Item, c.record, c.entry, c.actor.At); err != nil || result.Pending != importtypes.Moved {
 		return err
 	}
 	isRenamed := c.record.isRenamed(c.entry)
@@ -112,12 +136,17 @@ func (c *change) follow(tx *replication.Tx) error {
 
 // misplacedResult says what a cut-over does with a file that belongs in another folder. New readers must get only what the
 // source has, because the owner may have redacted the file before opening it to them.
-func misplacedResult(tx authz.Reader, item importtypes.Item, r record, file drivetree.Entry) (result importtypes.Result, err error) {
+func misplacedResult(
+	tx authz.Reader, item importtypes.Item, r record, file drivetree.Entry, now time.Time,
+) (result importtypes.Result, err error) {
 	result = resultOf(errMisplaced)
 	result.Name = file.Name
+	if locks := drivetree.FileLocks(tx, file.Resource(), now); len(locks) > 0 { // no lock delays a change of access
+		result.Detail += "; " + driveview.DisplayName(tx, locks[0].Account) + " has locked it"
+	}
 	isChanged := r.isChanged(item)
 	if isChanged {
-		result.Pending, err = r.retirement(tx, file)
+		result.Pending, err = r.retirement(tx, file, now)
 		if err != nil || result.Pending != "" {
 			result.Detail += "; it has also changed, so it arrives as a new file, and the following applies to the old one"
 			return result, err
@@ -183,12 +212,12 @@ func (c *change) move(tx *replication.Tx) error {
 // retireFile withholds or deletes a file that has left the source. Without its record, it is copied again if it returns.
 func (c *change) retireFile(tx *replication.Tx) error {
 	c.result.Status = importtypes.Gone
-	outcome, err := c.record.retirement(tx, c.entry)
+	outcome, err := c.record.retirement(tx, c.entry, c.actor.At)
 	if err != nil {
 		return err
 	}
 	if outcome == "" {
-		c.result.Detail = "stays, because it was edited, moved or renamed in Valise; check who can open it"
+		c.result.Detail = "stays, because it was edited, moved, renamed or locked in Valise; check who can open it"
 		return nil
 	}
 	if c.DryRun {

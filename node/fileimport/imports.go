@@ -129,7 +129,7 @@ func (a Admin) Entries(ctx context.Context, batch io.Reader) ([]importtypes.Resu
 				results[i] = importtypes.Result{Status: importtypes.Wanted}
 			case errors.Is(err, errUnchanged) && results[i].Status == importtypes.Moved:
 			case errors.Is(err, errMisplaced):
-				results[i], err = misplacedResult(tx, item, target.record, target.existing)
+				results[i], err = misplacedResult(tx, item, target.record, target.existing, a.Cluster.Now())
 				if err != nil {
 					results[i] = resultOf(err)
 				}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/ledger/records"
@@ -48,13 +49,14 @@ func (r record) isChanged(item importtypes.Item) bool {
 }
 
 // retirement returns what happens to a file that the source no longer has, or "" if a user has touched it, so that it stays.
-func (r record) retirement(tx authz.Reader, file drivetree.Entry) (importtypes.Status, error) {
+func (r record) retirement(tx authz.Reader, file drivetree.Entry, now time.Time) (importtypes.Status, error) {
 	folder, err := findFolder(tx, r.Parent)
 	if err != nil && !errors.Is(err, errFolderDeleted) && !errors.Is(err, errNoFolder) {
 		return "", err
 	}
 	isMoved := folder.ID != file.Parent || !r.isInFirstDrive(tx, file)
-	if isMoved || r.isRenamed(file) || file.Version != r.Version {
+	isLocked := len(drivetree.FileLocks(tx, file.Resource(), now)) > 0
+	if isMoved || isLocked || r.isRenamed(file) || file.Version != r.Version {
 		return "", nil
 	}
 	if _, err := drivetree.LoadShared(tx, file.Drive); errors.Is(err, drivetree.ErrNotFound) {

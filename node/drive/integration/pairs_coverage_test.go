@@ -43,8 +43,6 @@ var notInPairs = map[string]string{
 
 	"it needs a restore or a rollback, which the restore model plays": `
 		POST /closed/reopen, DeclareRollback, RestoreFile, OpenLinks, Reopen, UnlockLink`,
-
-	"it needs the plan of an import": `ImportEntries, ImportContent`,
 }
 
 func TestEveryOperationIsInTheTableOfPairs(t *testing.T) {

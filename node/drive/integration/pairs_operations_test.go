@@ -44,7 +44,9 @@ func member(user nodetest.Employee, right string) api.FolderMember {
 	return api.FolderMember{Address: user.Address, Permission: right}
 }
 
-var pairOperations = slices.Concat(storingOperations, treeOperations, memberOperations, linkOperations, webDAVOperations, adminOperations)
+var pairOperations = slices.Concat(
+	storingOperations, treeOperations, memberOperations, linkOperations, webDAVOperations, adminOperations, importOperations,
+)
 
 var storingOperations = slices.Concat(
 	atomically("upload", func(s *scene) int { return s.upload(s.bob, s.inner, "uploaded") }),

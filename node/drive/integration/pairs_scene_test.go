@@ -58,7 +58,7 @@ type scene struct {
 // contentNames lists all contents. Each has a size of its own, which identifies it in any drive.
 var contentNames = strings.Fields(`plan-1 plan-2 a n old in-old memo spare pay draft-1 draft-2 notes own
 	uploaded uploaded-nested uploaded-private uploaded-own saved saved-by-member batch resumable bid webdav-new webdav-saved
-	replaced-by-operator report-1 report-2`)
+	replaced-by-operator report-1 report-2 imported imported-again`)
 
 func contentOf(name string) string {
 	for i, known := range contentNames {
@@ -89,6 +89,7 @@ func newScene(t *testing.T, prepare ...func(*scene)) *scene {
 	s.dan = nodetest.NewEmployee(t, n, "dan")
 	must.OK(t, n.Admin().CreateGroup(t.Context(), api.GroupRequest{Name: "staff", Add: []string{s.dan.Address}}))
 	s.furnish(clock)
+	s.markAsImported()
 	for _, change := range prepare {
 		change(s)
 	}

@@ -120,6 +120,23 @@ func TestCutOverKeepsWhatUsersHaveTouched(t *testing.T) {
 	f.wantTree(f.bob, "HR/", "HR/a: 1", "HR/moved: 1", "HR/Old/", "HR/Old/edited: edit", "HR/Old/new name: 1", "HR/Old/own: own")
 }
 
+func TestCutOverTakesNoLockedFileUnannounced(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nodetest.New(t), "HR/a", "HR/gone", "HR/secret")
+	f.propose()
+	f.apply()
+	for _, name := range []string{"HR/gone", "HR/secret"} {
+		must.Value[api.FileLock](t)(f.bob.Lock(t.Context(), f.stat(name).ID, api.LockRequest{}))
+	}
+	f.remove("HR/gone")
+	f.acls["HR/secret"] = editableBy("ann")
+	f.proposeAgain()
+
+	listed := f.cutOver("unchanged HR/a", "gone HR/gone", "moved HR/secret")
+	f.wantWarning(listed, "bob@example.org has locked it")
+	f.wantTree(f.bob, "HR/", "HR/a: 1", "HR/gone: 1")
+}
+
 func TestCutOverRemovesOnlyWhatItKnowsToBeGone(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nodetest.New(t), "HR/gone", "HR/late", "HR/Locked/Deep/a", "HR/Skipped/b", "HR/Skipped/c")
