@@ -217,7 +217,7 @@ func TestStrayEntryStopsOnlyItsNode(t *testing.T) {
 	tc.put(2, "before", "x")
 	tc.stop(2)
 	tc.putMany(0, "precious", 5)
-	_, err := withOfflineDB(tc.members[2].conf, func(db *DB) (recoveredRecord, error) {
+	_, err := reportOffline(tc.members[2].conf, func(db *DB) (recoveredRecord, error) {
 		var stray raft.Log
 		err := tc.members[0].db.log.Read(db.log.Last+1, &stray)
 		stray.AppendedAt = time.Now()

@@ -73,38 +73,50 @@ const keyRecovered = "valise-recovered"
 //
 // It returns ErrWhole if this node is already the only voter and can be opened. If Config.Network is set, it first probes
 // the other servers, and returns ErrAlive if they have a leader.
-func Recover(c Config) (Recovered, error) { return withOfflineDB(c, (*DB).recover) }
+func Recover(c Config) (Recovered, error) { return reportOffline(c, (*DB).recover) }
 
 // Recoverable reports what Recover would keep of a stopped node's replica, without recovering it. Use it to choose the
 // newest replica: the one with the highest LastTerm, and then the highest Last. An entry that is durable at two sites
 // is in the newest replica of each site, but not necessarily in the others.
-func Recoverable(c Config) (Recovered, error) { return withOfflineDB(c, (*DB).inspect) }
+func Recoverable(c Config) (Recovered, error) { return reportOffline(c, (*DB).inspect) }
 
-// withOfflineDB opens a stopped node's files without starting Raft, and calls fn.
-func withOfflineDB(c Config, fn func(*DB) (recoveredRecord, error)) (Recovered, error) {
+// ViewStopped is like View for the replica of a stopped node. After a crash, fn may see a state from before the last commits.
+func ViewStopped(c Config, fn func(tx *Tx) error) error {
+	return withOfflineDB(c, func(db *DB) error { return db.View(fn) })
+}
+
+// reportOffline calls fn with a stopped node's replica, and converts its result.
+func reportOffline(c Config, fn func(*DB) (recoveredRecord, error)) (Recovered, error) {
 	if c.Dir == "" || c.ID == "" {
 		return Recovered{}, errors.New("replication: Recover needs Config.Dir and Config.ID")
 	}
 
+	var rec recoveredRecord
+	err := withOfflineDB(c, func(db *DB) (err error) {
+		rec, err = fn(db)
+		return err
+	})
+	if err != nil {
+		return Recovered{}, fmt.Errorf("recover ledger: %w", err)
+	}
+	return rec.report()
+}
+
+// withOfflineDB opens a stopped node's files without starting Raft, and calls fn.
+func withOfflineDB(c Config, fn func(*DB) error) error {
 	db := &DB{config: c.withDefaults(), self: c.ID.String()}
 	db.ctx, db.cancel = context.WithCancel(context.Background())
 	defer db.cancel()
 	db.fatal = raftstore.NewFailure(db.config.Logger)
 	defer db.fatal.UnparkAll()
 
-	var rec recoveredRecord
-	err := db.runUntilDiskFailure(func() error {
-		err := db.openFiles()
-		if err != nil {
+	return db.runUntilDiskFailure(func() error {
+		if err := db.openFiles(); err != nil {
 			return err
 		}
-		rec, err = fn(db)
+		err := fn(db)
 		return errors.Join(err, db.closeFiles())
 	})
-	if err != nil {
-		return Recovered{}, fmt.Errorf("recover ledger: %w", err)
-	}
-	return rec.report()
 }
 
 // recover performs the recovery. It takes effect atomically, with the synced write in recoverLog.

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -24,6 +25,9 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/smtptest"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/cluster/datadir"
+	"github.com/valise-mail/valise/node/drive/treecheck"
+	"github.com/valise-mail/valise/replication"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
 )
@@ -44,6 +48,8 @@ type Cluster struct {
 	FirstPort   int           // of the first node; zero means any free ports
 	WaitTimeout time.Duration // timeout of WaitStatus; zero means StartTimeout
 	StopDelay   time.Duration // how long Finish waits before it stops the nodes
+	// AllowOrphans skips the check of the folder trees with which the test otherwise ends.
+	AllowOrphans bool
 }
 
 // SiteNetwork puts each site into a network namespace of its own.
@@ -102,9 +108,6 @@ func New(t testing.TB, binary string, network SiteNetwork) *Cluster {
 	}
 
 	t.Cleanup(func() {
-		for i := range c.Daemons {
-			c.KillNodes(i)
-		}
 		if t.Failed() {
 			c.ShowLogs(t)
 		}
@@ -154,16 +157,31 @@ func (c *Cluster) AddNode(t testing.TB, ctx context.Context, site, binary string
 	c.WaitReady(t, ctx)
 }
 
-// Register adds an existing data directory to the cluster, without starting the node.
+// Register adds an existing data directory to the cluster, without starting the node. When the test ends, the node is killed,
+// and its folder trees are checked.
 func (c *Cluster) Register(t testing.TB, name string, d *Daemon) {
 	t.Helper()
 	cfg, err := node.LoadConfig(filepath.Join(d.Dir, node.ConfigName))
 	if err != nil {
 		t.Fatal(err)
 	}
+	i := len(c.Daemons)
 	c.Daemons = append(c.Daemons, d)
 	// Hosts is the embedded cluster's list of hosts.
 	c.Hosts = append(c.Hosts, testnet.ExternalHost(name, cfg))
+
+	t.Cleanup(func() {
+		c.KillNodes(i)
+		if err := d.VerifyTree(); errors.Is(err, treecheck.ErrOrphans) && !c.AllowOrphans {
+			t.Errorf("%s: %v", name, err)
+		}
+	})
+}
+
+// VerifyTree runs treecheck.Verify on the ledger of a stopped node. It also fails if the node has no readable ledger.
+func (d *Daemon) VerifyTree() error {
+	config := replication.Config{Dir: filepath.Join(d.Dir, datadir.Ledger), Logger: slog.New(slog.DiscardHandler)}
+	return replication.ViewStopped(config, treecheck.Verify)
 }
 
 // inSite returns the command line that runs command in a site's network namespace.

@@ -57,7 +57,6 @@ func StartFixture(t *testing.T, ctx context.Context, archive string) (c *Cluster
 	dataDir := filepath.Join(dir, "node")
 	changePorts(t, filepath.Join(dataDir, node.ConfigName), FreePorts(t))
 	c.Register(t, "node", &Daemon{Dir: dataDir, Binary: c.Binary})
-	t.Cleanup(func() { c.KillNodes(0) })
 	c.StartNode(t, 0)
 	c.WaitReady(t, ctx)
 	return c, fixture

@@ -165,7 +165,6 @@ func checkArchive(t *testing.T, ctx context.Context, archive string) {
 		"--org", "example.org", "--site", "rome", "--dir", dir,
 		"--listen-base", strconv.Itoa(proctest.FreePorts(t)))
 	restored.Register(t, "restored", &proctest.Daemon{Dir: dir, Binary: cluster.Binary})
-	t.Cleanup(func() { restored.KillNodes(0) })
 	restored.StartNode(t, 0)
 	restored.WaitReady(t, ctx)
 	checkFixture(t, ctx, restored, fixture)
@@ -272,9 +271,6 @@ func startNextHop(t *testing.T, cluster *proctest.Cluster) {
 	}
 	cluster.Mail.RequireLogin(fixtureUser, fixturePassword)
 	t.Cleanup(func() {
-		for i := range cluster.Daemons {
-			cluster.KillNodes(i)
-		}
 		if t.Failed() {
 			cluster.ShowLogs(t)
 		}
