@@ -204,4 +204,5 @@ type RestoredFile struct {
 	Repaired int    `json:"repaired,omitempty"` // damaged versions of the file whose blocks were repaired
 
 	Recovered bool `json:"recovered,omitempty"` // the content had been permanently deleted
+	Locked    bool `json:"locked,omitempty"`    // the content is a separate file, because the original is locked
 }

@@ -272,7 +272,7 @@ type restorePlan struct {
 //
 // A file that has changed since the backup gets a new version if it was requested by itself. If it was selected as part
 // of a folder, the operator has not reviewed it, so the saved content becomes a separate file. The same applies to a
-// version that was withdrawn from a link, because the link would serve it again as the newest version.
+// version that was withdrawn from a link, because the link would serve it again as the newest version, and to a locked file.
 func (f *fileRestorer) planRestore(tx *replication.Tx, file savedFile, savedVersion filerecords.Version, roots ...cid.Cid) (restorePlan, error) {
 	plan := restorePlan{RestoredFile: api.RestoredFile{File: string(file.ID), Name: file.Name, Path: file.path()}}
 	deleted, err := f.permanentlyDeleted(tx, file.ID, savedVersion)
@@ -291,17 +291,19 @@ func (f *fileRestorer) planRestore(tx *replication.Tx, file savedFile, savedVers
 	exists := err == nil
 	sameDrive := exists && liveFile.Account == f.targetDrive
 	unchanged := exists && slices.Contains(roots, current.Root)
+	locks := drivetree.FileLocks(tx, drivetree.Resource{Drive: f.targetDrive, ID: file.ID}, f.backups.Cluster.Now())
 	switch {
 	// The live file already has the content, and is in the target drive or in another that the user can access.
 	case unchanged && (sameDrive || drivetree.RightOf(tx, f.user, liveFile.Account) > 0):
 		plan.Did = outcomeSame
 		plan.Version = current.Number
 	// f.singleFile means that the request named this file, not a folder that contains it.
-	case sameDrive && f.singleFile && !file.withdrawn:
+	case sameDrive && f.singleFile && !file.withdrawn && len(locks) == 0:
 		plan.Did = outcomeVersion
 		plan.Version = current.Number + 1
 		plan.replaced = current
 	default:
+		plan.Locked = f.singleFile && len(locks) > 0
 		return f.planNewFile(tx, plan, file, sameDrive, roots)
 	}
 
@@ -528,9 +530,6 @@ func (f *fileRestorer) addVersion(
 		if err := filerecords.NameVersion(tx, id, replaced.Number, replacedName); err != nil {
 			return err
 		}
-	}
-	if err := drivetree.OverrideLocks(tx, id, now); err != nil {
-		return err
 	}
 	_, err := filerecords.Replace(tx, f.targetDrive, id, c, now)
 	return err

@@ -186,6 +186,25 @@ func TestRestoreFileKeepsNewerContent(t *testing.T) {
 	}
 }
 
+func TestRestoreFileLeavesALockedFileAlone(t *testing.T) {
+	t.Parallel()
+	f, ctx := newFileRestoreFixture(t), t.Context()
+	file := f.store(api.DriveTop, "deck.dwg", "old")
+	f.backUp()
+	f.replace(file, "new")
+	must.Value[api.FileLock](t)(f.drive.Lock(ctx, file.ID, api.LockRequest{}))
+
+	done := f.wantRestored(api.RestoreFileRequest{Path: "deck.dwg"}, map[string]string{"deck (DATE).dwg": "new"})
+	nodetest.WantEqual(t, "the result names the lock", done.Files[0].Locked, true)
+	f.wantContent(f.drive, "deck.dwg", "new")
+	f.wantContent(f.drive, done.Files[0].Path, "old")
+	activity := must.Value[api.EntryActivity](t)(f.drive.Activity(ctx, file.ID))
+	nodetest.WantEqual(t, "the holder", activity.Lock.By, "sender@example.org")
+
+	must.OK(t, f.drive.Unlock(ctx, file.ID, api.LockRequest{}))
+	f.wantRestored(api.RestoreFileRequest{Path: "deck.dwg"}, map[string]string{"deck.dwg": "version"})
+}
+
 // Revoking with AsSent withdraws the version that a link was sent with. Restoring that version must create a separate
 // file, or the link would serve it again.
 func TestRestoreFileKeepsWithdrawnVersionOffItsLink(t *testing.T) {

@@ -447,8 +447,8 @@ cluster, using the newest version of each file in the backup.
 
 Files return to their original paths, and missing folders are created. Nothing is
 overwritten. A single file that has changed since the backup gets a new version,
-and the replaced version is kept. When you restore a folder or use --all, the
-backed-up content of a changed file becomes a separate file, with the time of the
+and the replaced version is kept. If it is locked, or if you restore a folder or
+use --all, the backed-up content becomes a separate file, with the time of the
 backup in its name. Permanently deleted files and versions stay deleted. No links
 are created. If a file is still in the trash, use "valise trash restore" instead,
 which also restores its links and versions.
@@ -547,6 +547,9 @@ func (c *call) printRestoredFiles(resp api.RestoreFileDone) {
 		}
 		switch f.Did {
 		case "new":
+			if f.Locked {
+				name += " (the original is locked, and stays as it is)"
+			}
 			fmt.Fprintf(c.Stdout, "new file     %s  %s\n", f.Into, name)
 		case "version":
 			fmt.Fprintf(c.Stdout, "version %-4d %s  %s (the newer content is kept as version %d)\n",
