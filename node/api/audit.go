@@ -151,3 +151,6 @@ const (
 	SyncAgent  = "Valise (sync)"
 	MountAgent = "Valise (mount)"
 )
+
+// ReleaseHeader is the header in which those clients state their release.
+const ReleaseHeader = "Valise-Release"

@@ -48,6 +48,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/valise-mail/valise/internal/base/release"
 	"github.com/valise-mail/valise/internal/client/connection"
 	"github.com/valise-mail/valise/internal/format/entitytag"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
@@ -110,6 +111,7 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	if c.Agent != "" {
 		req.Header.Set("User-Agent", c.Agent)
+		req.Header.Set(api.ReleaseHeader, release.Version)
 	}
 	if c.Account != "" {
 		req.Header.Set("Valise-Account", c.Account)

@@ -51,7 +51,10 @@ func departure(v driveview.View, c drivetree.Change) (result api.DriveChange, vi
 		_, err := v.MountPoint(c.Shared) // the reader may have an entry of their own
 		visible = err != nil && (!c.Restricted || c.OnlyAccess)
 		if c.Drive != v.Account {
-			from = ""
+			from = c.Parent
+			if v.IsOutOfReach(from) {
+				from = ""
+			}
 		}
 	default:
 		isFromScope := v.Scope == "" || c.Kind == drivetree.Gone // see applyScope

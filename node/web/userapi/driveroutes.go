@@ -214,6 +214,9 @@ func (s *userServer) changes(w http.ResponseWriter, r *http.Request, c authtypes
 	if err == nil && isSet(query, "content") && c.May(authz.Get, authz.Drive) {
 		result.Contents = s.contentOfChanges(r.Context(), c, result.Changes)
 	}
+	if isSyncOf060(r, c) {
+		result.Changes = announceShared(result.Changes)
+	}
 	return writeJSON(w, result, err)
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -67,14 +68,6 @@ func TestReleasedSyncClientLosesNothingWhileFoldersMove(t *testing.T) {
 	o.store("Team/Plans/roof.txt")
 
 	dir := t.TempDir()
-	startSync := func() (stop func()) {
-		cmd := proctest.UserCommand(t, released, o.drive(bob), "sync", dir)
-		must.OK(t, cmd.Start())
-		return func() {
-			must.OK(t, cmd.Process.Signal(os.Interrupt))
-			_ = cmd.Wait()
-		}
-	}
 	want, from := map[string]string{"roof.txt": "Team/Plans/roof.txt"}, "Team"
 	waitForSync := func() {
 		must.OK(t, o.Wait(ctx, "the files to be in "+from, func() (bool, error) {
@@ -88,7 +81,7 @@ func TestReleasedSyncClientLosesNothingWhileFoldersMove(t *testing.T) {
 		}))
 	}
 
-	stop := startSync()
+	stop := o.startSync(released, bob, dir)
 	for i, to := range []string{"Board", "Team/Salaries", "Team", "Board"} {
 		waitForSync()
 		if i%2 == 0 {
@@ -100,12 +93,71 @@ func TestReleasedSyncClientLosesNothingWhileFoldersMove(t *testing.T) {
 		}
 		o.asAnn("mv", from+"/Plans", to)
 		if i%2 == 0 {
-			stop = startSync()
+			stop = o.startSync(released, bob, dir)
 		}
 		from = to
 	}
 	waitForSync()
 	stop()
+}
+
+// Ann restricts and renames a folder while Bob's client is stopped and has an unsent change in it.
+func TestSyncClientsDoNotRecreateAFolderThatWasRestricted(t *testing.T) {
+	t.Parallel()
+	current := proctest.Binary(t)
+	for release, binary := range map[string]string{"released": proctest.BinaryOf(t, proctest.LatestRelease), "current": current} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), clustertest.Timeout)
+			defer cancel()
+			o := newOffice(t, ctx, proctest.StartWith(t, ctx, current, nil, []string{"berlin"}, 1))
+			o.asAnn("folder", "share", "Team", "--with", bob)
+			o.store("Team/Staff/list.txt")
+			dir := t.TempDir()
+			syncFileEachWay := func(name string) {
+				o.store("Team/down-" + name)
+				stop := o.startSync(binary, bob, dir)
+				defer stop()
+				must.OK(t, o.Wait(ctx, "the download", func() (bool, error) {
+					_, err := os.Stat(filepath.Join(dir, "Team/down-"+name))
+					return err == nil, nil
+				}))
+				must.OK(t, os.WriteFile(filepath.Join(dir, "Team/up-"+name), []byte(name), 0o600))
+				must.OK(t, o.Wait(ctx, "the upload", func() (bool, error) {
+					_, err := os.Stat(filepath.Join(dir, "Team/Staff/list.txt"))
+					return o.read(ann, "Team/up-"+name) == name, err
+				}))
+			}
+			syncFileEachWay("before")
+
+			unsent := filepath.Join(dir, "Team/Staff/list.txt")
+			must.OK(t, os.WriteFile(unsent, []byte("salaries"), 0o600))
+			o.asAnn("folder", "share", "Team/Staff", "--restrict")
+			o.asAnn("mv", "Team/Staff", "Team/Dismissals")
+			syncFileEachWay("after")
+
+			if o.read(ann, "Team/Staff/list.txt") != "" {
+				t.Error("the client has created the folder again, where the whole team can read it")
+			}
+			if content, _ := os.ReadFile(unsent); string(content) != "salaries" {
+				t.Errorf("the unsent file has %q", content)
+			}
+			entries := must.Value[[]os.DirEntry](t)(os.ReadDir(filepath.Join(dir, "Team")))
+			entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !e.IsDir() })
+			if len(entries) != 1 {
+				t.Errorf("Team has the folders %v on the computer, want only Staff", entries)
+			}
+		})
+	}
+}
+
+func (o *office) startSync(binary, address, dir string) (stop func()) {
+	cmd := proctest.UserCommand(o.t, binary, o.drive(address), "sync", dir)
+	must.OK(o.t, cmd.Start())
+	return func() {
+		must.OK(o.t, cmd.Process.Signal(os.Interrupt))
+		_ = cmd.Wait()
+	}
 }
 
 func (o *office) overwrite(address, path, content string) {
