@@ -50,13 +50,8 @@ func (d Departed) isInTrash() bool { return d.entry.Parent == drivetree.Trash }
 // to send that content.
 func (tx *Tx) FindDeparted(folder Item, name string, began time.Time) (d Departed, found bool, err error) {
 	departure, found, err := drivetree.LoadDeparture(tx, folder.Resource, name, tx.Now)
-	if err != nil || !found || departure.LogIn != tx.caller.LogIn {
+	if err != nil || !found || !tx.continues(departure, began) {
 		return d, false, err
-	}
-	isLate := began.Sub(departure.At) > savenames.MaxSaveTime
-	clockWasSetBack := departure.At.Sub(tx.Now) > savenames.MaxSaveTime
-	if isLate || clockWasSetBack {
-		return d, false, nil
 	}
 	_, err = drivetree.Child(tx, folder.Resource.Drive, folder.Resource.ID, name)
 	if !errors.Is(err, drivetree.ErrNotFound) { // the name is not free, perhaps for an entry that the caller cannot see
@@ -73,6 +68,13 @@ func (tx *Tx) FindDeparted(folder Item, name string, began time.Time) (d Departe
 	d = Departed{Item: file, Departure: departure, folder: folder, name: name}
 	found, err = tx.isStillAway(d)
 	return d, found, err
+}
+
+// continues reports whether a request that began at a given time belongs to the save that a departure has started.
+func (tx *Tx) continues(departure drivetree.Departure, began time.Time) bool {
+	isLate := began.Sub(departure.At) > savenames.MaxSaveTime
+	clockWasSetBack := departure.At.Sub(tx.Now) > savenames.MaxSaveTime
+	return departure.LogIn == tx.caller.LogIn && !isLate && !clockWasSetBack
 }
 
 // isStillAway reports whether a document is where a save leaves it, and whether the caller may take it from there.
@@ -121,6 +123,32 @@ func (tx *Tx) BringBack(d Departed) (Item, error) {
 		return document, tx.restoreOtherLocks(d)
 	}
 	return document, tx.leaveBackup(d)
+}
+
+// BringBackUnsaved returns a document that was set aside to its name, although its new content has not arrived. FinishSave must
+// precede the next version.
+func (tx *Tx) BringBackUnsaved(d Departed) error {
+	actor := drivetx.ActorOf(tx, tx.caller, tx.Now)
+	if _, err := filerecords.Move(tx, d.entry.Drive, d.entry.ID, d.folder.Resource.ID, d.name, actor); err != nil {
+		return err
+	}
+	d.Departure.IsBack = true
+	drivetree.PutDeparture(tx, d.folder.Resource, d.name, d.Departure)
+	return tx.CarryLocks(d, d.Departure.CID)
+}
+
+// FinishSave is called before a file in a folder gets a version. If BringBackUnsaved has returned that file, and the version is not
+// the one that it waits for, its live links are pinned, because the client believes that the name is free.
+func (tx *Tx) FinishSave(folder, file Item, began time.Time) error {
+	departure, _, err := drivetree.LoadDeparture(tx, folder.Resource, file.Name, tx.Now)
+	if err != nil || !departure.IsBack || departure.File != file.entry.ID {
+		return err
+	}
+	drivetree.DeleteDeparture(tx, folder.Resource, file.Name)
+	if tx.continues(departure, began) {
+		return nil
+	}
+	return filerecords.PinBeforeReuse(tx, file.entry.ID, drivetx.ActorOf(tx, tx.caller, tx.Now))
 }
 
 // leaveBackup puts a copy of a document where it was set aside. The WebDAV locks that were taken there pass to the copy.
@@ -176,7 +204,7 @@ func (tx *Tx) CarryLocks(d Departed, cid string) error {
 }
 
 // NoteIfPlaceholder is called after a new file has taken a document's place. If that file is empty, live links skip the
-// version that it has added, because davfs2 and others upload the content afterwards. document is the state before.
+// version that it has added, because some clients upload the content afterwards. document is the state before.
 func (tx *Tx) NoteIfPlaceholder(document Item) error {
 	e, err := drivetree.FindAny(tx, document.entry.ID)
 	if err != nil || e.Size > 0 || e.Version == document.Version {

@@ -199,6 +199,76 @@ func TestWebDAVSaveKeepsTheDocument(t *testing.T) {
 	eachDAVDocument(t, nodetest.New(t), tests)
 }
 
+// davfs2 uploads a file only after it is closed, and rclone some seconds after the program has deleted its backup.
+func TestWebDAVDocumentStaysWholeUntilItsContentArrives(t *testing.T) {
+	t.Parallel()
+	n, advance := nodetest.NewWithClock(t)
+	const onRclone = "MOVE plan.txt plan.txt~; DELETE plan.txt~"
+	firstSteps := map[string]string{
+		"LibreOffice on davfs2": "LOCK lu1.tmp; MOVE lu1.tmp plan.txt; LOCK plan.txt; UNLOCK plan.txt",
+		"Word on davfs2":        "LOCK ~WRD1.tmp; MOVE plan.txt ~WRL2.tmp; MOVE ~WRD1.tmp plan.txt; DELETE ~WRL2.tmp",
+		"Vim on davfs2":         "MOVE plan.txt plan.txt~; LOCK plan.txt; DELETE plan.txt~; UNLOCK plan.txt",
+		"Vim on rclone":         onRclone,
+	}
+	tests := map[string]func(*davDocument){}
+	for name, requests := range firstSteps {
+		tests[name] = func(d *davDocument) {
+			d.play(requests, "", nil)
+			d.wantSaved("first")
+			nodetest.WantServed(d.t, d.link, "first")
+			nodetest.WantServed(d.t, d.ann.NewLink(d.id, api.Terms{Pinned: true}), "first")
+
+			d.play("PUT plan.txt", "second", nil)
+			d.wantSaved("second")
+			d.dav.WantListing("Legal", "Legal/plan.txt")
+			nodetest.WantServed(d.t, d.link, "second")
+			versions := must.Value[api.FileVersions](d.t)(d.ann.Versions(d.t.Context(), d.id)).Versions
+			nodetest.WantEqual(d.t, "the number of versions", len(versions), 2)
+		}
+		tests[name+", after a colleague's save"] = func(d *davDocument) {
+			d.dav.WantContent("Legal/plan.txt", "first")
+			must.Value[api.DriveEntry](d.t)(d.bob.Store(d.t.Context(), d.id, "", "*", strings.NewReader("Bob's"), 0))
+			d.play(requests+"; PUT plan.txt", "Ann's", nil)
+			d.wantSaved("Ann's")
+			files := d.dav.List("Legal")
+			nodetest.WantEqual(d.t, "the number of entries", len(files), 3)
+			d.dav.WantContent(files[1], "Bob's")
+		}
+	}
+	tests["late content may be another document"] = func(d *davDocument) {
+		d.play(onRclone, "", nil)
+		advance(62 * time.Second)
+		d.play("PUT plan.txt", "other", nil)
+		d.wantSaved("other")
+		nodetest.WantServed(d.t, d.link, "first")
+	}
+	tests["so may content from another token"] = func(d *davDocument) {
+		d.play(onRclone, "", nil)
+		d.dav = davOf(d.ann.On(n))
+		d.play("PUT new.txt; MOVE new.txt plan.txt", "other", nil)
+		nodetest.WantServed(d.t, d.link, "first")
+	}
+	tests["the save after a complete one is ordinary"] = func(d *davDocument) {
+		d.play(onRclone+"; PUT plan.txt", "second", nil)
+		advance(62 * time.Second)
+		d.play("PUT plan.txt", "third", nil)
+		nodetest.WantServed(d.t, d.link, "third")
+	}
+	tests["a finished empty file replaces the document"] = func(d *davDocument) {
+		d.play("EMPTY lu1.tmp; MOVE lu1.tmp plan.txt", "", nil)
+		d.wantSaved("")
+	}
+	tests["a deleted document does not return with its content"] = func(d *davDocument) {
+		d.play("DELETE plan.txt; LOCK plan.txt; UNLOCK plan.txt", "", nil)
+		d.wantSaved("")
+	}
+	tests["a backup with another name can be deleted"] = func(d *davDocument) {
+		d.play("MOVE plan.txt plan.txt.old; DELETE plan.txt.old", "", nil)
+		nodetest.WantEqual(d.t, "the document exists", d.exists("plan.txt"), false)
+	}
+	eachDAVDocument(t, n, tests)
+}
+
 func TestWebDAVSaveOfAnAttachmentReachesItsRecipient(t *testing.T) {
 	t.Parallel()
 	n := nodetest.New(t)
@@ -209,7 +279,7 @@ func TestWebDAVSaveOfAnAttachmentReachesItsRecipient(t *testing.T) {
 
 	dav.Do(201, "MOVE Attachments/offer.txt\nDestination: /dav/Attachments/offer.txt~")
 	dav.Do(204, "DELETE Attachments/offer.txt~")
-	dav.Do(201, "PUT Attachments/offer.txt\n\ncorrected")
+	dav.Do(204, "PUT Attachments/offer.txt\n\ncorrected")
 	nodetest.WantServed(t, link, "corrected")
 }
 
@@ -290,14 +360,14 @@ func TestWebDAVSaveInSteps(t *testing.T) {
 			d.wantSaved("second")
 		},
 		"content that never arrives leaves the link as it was": func(d *davDocument) {
-			d.play("MOVE plan.txt plan.txt~; LOCK plan.txt; UNLOCK plan.txt", "", nil)
+			d.play("MOVE plan.txt plan.txt~; EMPTY plan.txt", "", nil)
 			d.wantSaved("")
 			nodetest.WantServed(d.t, d.link, "first")
 			later := d.ann.NewLink(d.id, api.Terms{Newest: true})
 			nodetest.WantServed(d.t, later, "")
 		},
 		"a link is not pinned to a placeholder": func(d *davDocument) {
-			d.play("MOVE plan.txt plan.txt~; LOCK plan.txt; UNLOCK plan.txt", "", nil)
+			d.play("MOVE plan.txt plan.txt~; EMPTY plan.txt", "", nil)
 			d.play("DELETE plan.txt; PUT plan.txt", "other", nil)
 			nodetest.WantServed(d.t, d.link, "first")
 		},

@@ -97,7 +97,7 @@ func (r *request) keepReplaced(tx *folders.Tx, previous resource, saved folders.
 	if err := r.checkSameSharedFile(tx, previous, aware); err != nil {
 		return err
 	}
-	if err := r.advanceLock(tx, previous, saved.CID); err != nil {
+	if err := r.advanceLock(tx, previous); err != nil {
 		return err
 	}
 	if previous.CID == saved.CID {

@@ -114,13 +114,17 @@ func (r *request) releaseLocks(tx *folders.Tx, res resource, isMove bool) error 
 	return nil
 }
 
-// advanceLock is called after a request has replaced a file, and records the new version in the caller's lock, if any.
-func (r *request) advanceLock(tx *folders.Tx, previous resource, newCID string) error {
+// advanceLock is called after a request has replaced a file, and records its newest version in the caller's lock, if any.
+func (r *request) advanceLock(tx *folders.Tx, previous resource) error {
 	l, isHolder := r.heldLock(tx, previous)
 	if !isHolder {
 		return nil
 	}
-	l.CID = newCID
+	file, err := tx.Find(previous.ID)
+	if err != nil {
+		return err
+	}
+	l.CID = file.CID
 	return drivetree.PutLock(tx, l, tx.Now)
 }
 
@@ -190,6 +194,8 @@ type lockGuard struct {
 	*request
 	lock drivetree.Lock
 	res  resource
+
+	isBack bool // the name was free, and the document that was set aside from it has returned
 }
 
 var (
@@ -200,7 +206,11 @@ var (
 // acquireOrCreate locks the requested resource, or creates it as a locked, empty file (RFC 4918, section 7.3). It
 // returns the HTTP status that tells the two apart.
 func (g *lockGuard) acquireOrCreate() (status int, err error) {
-	err = g.update(g.acquire)
+	err = g.update(g.findAndAcquire)
+	if err == nil && g.isBack {
+		g.noteSaved(g.res, g.res.ID, given{cid: g.res.CID}) // that version has a conflict copy if it needs one
+		return http.StatusCreated, nil
+	}
 	if !errors.Is(err, errNoFileYet) {
 		return http.StatusOK, err
 	}
@@ -209,6 +219,17 @@ func (g *lockGuard) acquireOrCreate() (status int, err error) {
 		return http.StatusOK, g.update(g.acquire)
 	}
 	return http.StatusCreated, err
+}
+
+func (g *lockGuard) findAndAcquire(tx *folders.Tx, res resource) (err error) {
+	g.isBack = !res.exists
+	if g.isBack {
+		res, err = g.findSetAside(tx, res)
+		if err != nil {
+			return err
+		}
+	}
+	return g.acquire(tx, res)
 }
 
 func (g *lockGuard) acquire(tx *folders.Tx, res resource) error {

@@ -60,6 +60,10 @@ func (r *request) delete() error {
 		if err := r.checkSeenBySync(tx, res); err != nil {
 			return err
 		}
+		removed = removal{}
+		if isKept, err := r.keepUnsaved(tx, res); err != nil || isKept {
+			return err
+		}
 		removed, err = r.removalOf(tx, res)
 		if err != nil {
 			return err
@@ -97,8 +101,10 @@ type transfer struct {
 	source       resource
 
 	// For the transfer of a file.
-	movedOff removal // set by a move
-	resultID string  // the file at the destination afterwards
+	movedOff    removal // set by a move
+	isUnwritten bool    // see movesUnwritten
+	resultID    string  // the file at the destination afterwards
+	keptCID     string  // its content, if that is not the source's
 }
 
 // copyOrMove handles COPY and MOVE. It tries a single transaction first, which is enough unless a folder's contents
@@ -129,6 +135,9 @@ func (t *transfer) noteVersions() {
 		return
 	}
 	known := t.given.ofFile(t.givenKeys(t.source))
+	if t.keptCID != "" { // that version has a conflict copy if it needs one
+		known = given{cid: t.keptCID}
+	}
 	t.noteRemoval(t.movedOff)
 	t.noteSaved(t.previousDest, t.resultID, known)
 }
@@ -201,6 +210,8 @@ func (t *transfer) runFirstTransaction(tx *folders.Tx, source resource) error {
 	t.previousDest = dest
 	t.source = source
 	t.folderCopy = nil
+	t.isUnwritten = t.movesUnwritten(tx, source)
+	t.keptCID = ""
 
 	folder, err := dest.parent()
 	if err != nil {
@@ -281,7 +292,14 @@ func (t *transfer) replaceFile(tx *folders.Tx, source, dest resource) error {
 	if err := t.checkLocks(tx, dest, locksFor(tx, dest)); err != nil {
 		return err
 	}
-	if err := t.addVersion(tx, source, dest); err != nil {
+	if err := t.finishSave(tx, dest); err != nil {
+		return err
+	}
+	replace := t.addVersion
+	if t.isUnwritten {
+		replace = t.awaitContent
+	}
+	if err := replace(tx, source, dest); err != nil {
 		return err
 	}
 	return t.keepReplaced(tx, dest, source.Item)

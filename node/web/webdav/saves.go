@@ -1,6 +1,7 @@
 package webdav
 
 import (
+	"strings"
 	"time"
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
@@ -11,6 +12,8 @@ import (
 
 // This file recognises the saves that take several requests. A DELETE, or a MOVE to a backup's name, records the file's
 // departure. If the same token then uses the name again, the file returns, and gets the content as a new version.
+//
+// Mounts pass on renames and deletions at once, but upload content later. A document has its old content meanwhile.
 
 // isHousekeeping reports whether name is a file manager's or an editor's own file.
 func isHousekeeping(name string) bool { return ignore.IsJunk(name) || ignore.IsTemporary(name) }
@@ -72,11 +75,41 @@ func (r *request) bringBack(tx *folders.Tx, at resource, d folders.Departed, cid
 	return document, r.preserve(tx, document, aware)
 }
 
+// keepUnsaved takes the place of a deletion if res is an editor's backup, and is still the only copy of its document. It reports
+// whether it has returned that document to its name.
+func (r *request) keepUnsaved(tx *folders.Tx, res resource) (isKept bool, err error) {
+	name, isBackup := strings.CutSuffix(res.Name, "~") // users and scripts also choose the other names of backups
+	folder, noFolder := res.parent()
+	if !isBackup || noFolder != nil {
+		return false, nil
+	}
+	d, found, err := tx.FindDeparted(folder, name, r.began)
+	if err != nil || !found || d.ID != res.ID {
+		return false, err
+	}
+	if err := r.releaseLocks(tx, res, false /* isMove */); err != nil {
+		return false, err
+	}
+	return true, tx.BringBackUnsaved(d)
+}
+
+// finishSave must be called before an existing file gets a version.
+func (r *request) finishSave(tx *folders.Tx, file resource) error {
+	folder, err := file.parent()
+	if err != nil {
+		return err
+	}
+	return tx.FinishSave(folder, file.Item, r.began)
+}
+
 // ResumeSave implements folders.ResumingGuard.
 func (p *putGuard) ResumeSave(tx *folders.Tx, cid string) (folders.Item, bool, error) {
 	p.resumed = resource{}
 	if p.isAddOnly() {
 		return folders.Item{}, false, nil
+	}
+	if p.previous.exists {
+		return folders.Item{}, false, p.finishSave(tx, p.previous)
 	}
 	d, found, err := findDeparted(tx, p.previous, p.began)
 	if err != nil || !found {
@@ -89,7 +122,23 @@ func (p *putGuard) ResumeSave(tx *folders.Tx, cid string) (folders.Item, bool, e
 	return p.resumed.Item, true, tx.CarryLocks(d, cid)
 }
 
-// ResumeSave implements folders.ResumingGuard. The new lock replaces the document's earlier WebDAV locks.
+// findSetAside returns the document that was set aside from the free name that is being locked, after bringing it back with its
+// content. If there is none, it returns errNoFileYet. The new lock replaces the document's earlier WebDAV locks.
+func (g *lockGuard) findSetAside(tx *folders.Tx, at resource) (resource, error) {
+	d, found, err := findDeparted(tx, at, g.began)
+	if err != nil {
+		return at, err
+	}
+	if !found || d.Departure.Deleted {
+		return at, errNoFileYet
+	}
+	if _, err := g.storeRequest(tx, at); err != nil {
+		return at, err
+	}
+	return g.bringBack(tx, at, d, "")
+}
+
+// ResumeSave implements folders.ResumingGuard. A document that was deleted returns empty.
 func (g *lockGuard) ResumeSave(tx *folders.Tx, cid string) (folders.Item, bool, error) {
 	d, found, err := findDeparted(tx, g.res, g.began)
 	if err != nil || !found {
@@ -127,6 +176,12 @@ func (t *transfer) resumeSave(tx *folders.Tx, source, dest resource) (isResumed 
 	if err != nil {
 		return false, err
 	}
+	if t.isUnwritten && !d.Departure.Deleted {
+		if err := tx.CarryLocks(d, document.CID); err != nil {
+			return false, err
+		}
+		return true, t.awaitContent(tx, source, document)
+	}
 	if err := tx.CarryLocks(d, source.CID); err != nil {
 		return false, err
 	}
@@ -135,6 +190,25 @@ func (t *transfer) resumeSave(tx *folders.Tx, source, dest resource) (isResumed 
 		return true, nil
 	}
 	return true, t.addVersion(tx, source, document)
+}
+
+// movesUnwritten reports whether the source of a move is the empty file that stands for content which is yet to be uploaded.
+func (t *transfer) movesUnwritten(tx *folders.Tx, source resource) bool {
+	if !t.move || source.Folder || source.Size > 0 {
+		return false
+	}
+	_, isHolder := t.heldLock(tx, source)
+	return isHolder
+}
+
+// awaitContent removes such a source, and leaves the document as it is.
+func (t *transfer) awaitContent(tx *folders.Tx, source, document resource) error {
+	if !document.Writable {
+		return errReadOnly
+	}
+	t.resultID = document.ID
+	t.keptCID = document.CID
+	return tx.MoveOver(source.Item, document.Item)
 }
 
 // isNewContent reports whether the source of a move was written for a save that began at a given time. Any other file is a
