@@ -63,9 +63,10 @@ var (
 	ErrWrongPassword    = errors.New("incorrect password")
 	ErrTooManyAttempts  = errors.New("too many incorrect passwords")
 
-	ErrUploadRejected = errkind.Invalidf("the virus scanner has rejected the file")
+	ErrUploadRejected = errkind.Invalidf(
+		"the virus scanner has rejected the file")
 	// ErrUploadUnscannable means that an upload is refused because the virus scanner cannot check all of it.
-	ErrUploadUnscannable = errkind.Invalidf("the virus scanner cannot check the file; it may be too large, encrypted, or an archive other than ZIP")
+	ErrUploadUnscannable = errkind.Invalidf("the virus scanner cannot check the file; it may be too large (also once unpacked), encrypted, or an archive other than ZIP")
 
 	// ErrNoPreview means that a file cannot be shown in the requested form.
 	ErrNoPreview = errkind.Errorf(errkind.NotFound, "no preview available")

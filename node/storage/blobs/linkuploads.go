@@ -55,6 +55,8 @@ func (svc *Service) requireCompleteScan(ctx context.Context, caller authtypes.Ca
 		Action: adminlog.FileUnscanned, Outcome: "refused", About: textinput.Truncate(reason, adminlog.MaxDetailLength),
 		Account: string(caller.Account), Grant: caller.Link[:], Content: job.root.Bytes(),
 	})
+	svc.Cluster.Log.WarnContext(ctx, "upload through a link refused, because it cannot be scanned completely",
+		"account", caller.Account, "content", job.root, "why", reason)
 	return linktypes.ErrUploadUnscannable
 }
 
