@@ -127,6 +127,8 @@ type AccessAction struct {
 
 	// restrict a subfolder of a shared folder to its own members, or with false, end that
 	Restricted *bool `json:"restricted,omitempty"`
+	// with restricted: the members that the folder gets at the same time
+	Members []FolderMember `json:"members,omitempty"`
 	// forbid a shared folder's links for outsiders, or with false, allow them again
 	ForbidOutsideLinks *bool `json:"forbid_outside_links,omitempty"`
 }

@@ -89,6 +89,9 @@ func checkAction(a api.AccessAction) error {
 		return errkind.Invalidf(
 			"expected exactly one of steps, copy, rewind, upload, share, member, link, request, restricted and forbid_outside_links")
 	}
+	if len(a.Members) > 0 && a.Restricted == nil {
+		return errkind.Invalidf("members requires restricted")
+	}
 	if len(a.Steps) > api.MaxSteps {
 		return errkind.Invalidf("too many steps: got %d, the limit is %d", len(a.Steps), api.MaxSteps)
 	}
@@ -138,6 +141,9 @@ func (p *preview) run(a api.AccessAction) error {
 		return p.share(e.Entry)
 	case a.Restricted != nil:
 		return p.changeFolder(e, func(id authz.AccountID, actor drivetree.Actor) error {
+			if err := membership.PreviewAdditions(p.after.Tx, p.after.caller, id, a.Members, p.after.Now); err != nil {
+				return err
+			}
 			return membership.Restrict(p.after.Tx, id, *a.Restricted, filerecords.NewFileID(), actor)
 		})
 	case a.ForbidOutsideLinks != nil:
@@ -361,7 +367,14 @@ func (p *preview) findEndedLocks() ([]api.FileLock, error) {
 	var ended []drivetree.Lock
 	for _, drive := range p.before.view.Drives() {
 		for _, indexed := range drivetree.IndexedLocks(p.before, drive) {
-			locks := drivetree.FileLocks(p.before, indexed.File, p.before.Now)
+			current, err := drivetree.FindAny(p.before, indexed.File.ID)
+			if errors.Is(err, drivetree.ErrNotFound) {
+				continue
+			}
+			if err != nil {
+				return nil, err
+			}
+			locks := drivetree.FileLocks(p.before, current.Resource(), p.before.Now) // the index may have its former drive
 			if len(locks) == 0 || locks[0].Account == p.before.caller.Account {
 				continue
 			}

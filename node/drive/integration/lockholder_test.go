@@ -184,6 +184,27 @@ func TestBothAreToldWhenLosingAccessEndsALock(t *testing.T) {
 	}
 }
 
+func TestPreviewOfARestrictionNamesOnlyWhatItEnds(t *testing.T) {
+	o, ctx := newDrawingOffice(t), t.Context()
+	must.OK(t, o.Admin().CreateGroup(ctx, api.GroupRequest{Name: "engineers", Add: []string{o.bob.Address}}))
+	o.lock(o.bob, byHand)
+	preview := func(folder string, members ...api.FolderMember) api.AccessChange {
+		return must.Value[api.AccessChange](t)(o.ann.PreviewAccess(ctx, api.AccessAction{ID: folder, Restricted: new(true), Members: members}))
+	}
+
+	change := preview(o.bridge, member(o.bob, "write"))
+	if lost := change.Lost.Members; len(change.EndedLocks) > 0 || len(lost) != 1 || lost[0].Address != o.eve.Address {
+		t.Errorf("with Bob as an editor, the locks %+v end, and %+v lose access; want only Eve", change.EndedLocks, lost)
+	}
+	group := api.FolderMember{Address: "engineers", Permission: "write"}
+	nodetest.WantEqual(t, "the locks that end with Bob's group", len(preview(o.bridge, group).EndedLocks), 0)
+	nodetest.WantEqual(t, "the locks that end with Bob as a viewer", len(preview(o.bridge, member(o.bob, "read")).EndedLocks), 1)
+
+	nodetest.ShareFolder(t, o.ann.Client, api.ShareFolderRequest{Folder: o.bridge, Restricted: new(true)})
+	other := o.ann.Apply(api.DriveStep{In: o.team, Make: "Other"}).ID
+	nodetest.WantEqual(t, "the locks that end with another folder", len(preview(other).EndedLocks), 0)
+}
+
 func TestHolderIsToldOfAnOperatorsChange(t *testing.T) {
 	for name, change := range map[string]func(o *drawingOffice, file string) error{
 		"delete": func(o *drawingOffice, file string) error {

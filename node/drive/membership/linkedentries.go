@@ -151,3 +151,35 @@ func PreviewChange(
 	}
 	return linked, nil
 }
+
+// PreviewAdditions adds members to a shared folder in a transaction that is discarded.
+func PreviewAdditions(tx *replication.Tx, caller authtypes.Caller, folder authz.AccountID, members []api.FolderMember, now time.Time) error {
+	invitations, err := parseMembers(members)
+	if err != nil {
+		return err
+	}
+	changes, err := planChanges(tx, caller, folder, withoutAccount(tx, invitations, caller.Account))
+	if err != nil {
+		return err
+	}
+
+	actor := drivetx.ActorOf(tx, caller, now)
+	for _, change := range changes {
+		if err := change.apply(tx, folder, filerecords.NewFileID(), actor); err != nil {
+			return err
+		}
+		accounts, err := change.accounts(tx)
+		if err != nil {
+			return err
+		}
+		for _, account := range accounts {
+			if account == "" { // an invitation
+				continue
+			}
+			if err := syncMember(tx, folder, account, filerecords.NewFileID(), actor, false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

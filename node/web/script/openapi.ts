@@ -33,6 +33,8 @@ export type AccessAction = {
   link?: boolean
   /** change or remove a member of the shared folder */
   member?: FolderMember
+  /** with restricted: the members that the folder gets at the same time */
+  members?: FolderMember[]
   /** create a file request for the folder */
   request?: boolean
   /** restrict a subfolder of a shared folder to its own members, or with false, end that */

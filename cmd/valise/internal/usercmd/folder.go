@@ -122,7 +122,7 @@ valise folder share --restrict=false Projects/Salaries`,
 func sharingAction(folder api.DriveEntry, r api.ShareFolderRequest) api.AccessAction {
 	switch {
 	case r.Restricted != nil && folder.Drive != "" && (r.ForbidOutsideLinks == nil || *r.ForbidOutsideLinks):
-		return api.AccessAction{ID: folder.ID, Restricted: r.Restricted}
+		return api.AccessAction{ID: folder.ID, Restricted: r.Restricted, Members: r.Members}
 	case r.ForbidOutsideLinks != nil && folder.Shared:
 		return api.AccessAction{ID: folder.ID, ForbidOutsideLinks: r.ForbidOutsideLinks}
 	}
