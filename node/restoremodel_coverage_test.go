@@ -46,7 +46,7 @@ var outsideRestoreModel = map[string]string{
 		user.FollowUpload user.AddChat user.Append user.BeginUpload user.CancelUpload user.MarkSeen user.NameVersion user.RemoveChat
 		admin.SendTestMessage user.Send user.SetFavourite user.SetOpen step.Modified step.Touch authz.PutAppPassword`,
 	"concerns nodes, backups or sessions, which a restore replaces": `
-		admin.Backup admin.ForgetBackup admin.BackupKeys admin.CancelTicket admin.Replication admin.DeclareRollback admin.Drain
+		admin.Backup admin.ForgetBackup admin.CancelTicket admin.Replication admin.DeclareRollback admin.Drain
 		admin.ListClosed admin.Reopen admin.GiveUpGenerations admin.BackupStatus admin.StartBackup admin.NewKeysFile admin.KeysFileStored
 		admin.Invite admin.Move admin.OpenLinks admin.RestoreTested admin.Reload admin.Remove
 		admin.RestoreFile admin.Revocations admin.Scrub admin.SetCapacity admin.SetPrimarySite admin.PrepareRestart admin.Witness

@@ -25,8 +25,6 @@ type Newcomers interface {
 // *dht.Network. The methods must not block or call the ledger.
 type Availability interface {
 	Available(id peer.ID) bool
-	// IsRefused reports whether the peer is thought to run a release before the previous one.
-	IsRefused(id peer.ID) bool
 }
 
 // Config configures a ledger's storage and network. The value at the end of a field's comment is its default.

@@ -9,7 +9,6 @@ import (
 )
 
 // Available implements Availability.
-func (l *testNetwork) IsRefused(peer.ID) bool    { return false }
 func (l *testNetwork) Available(id peer.ID) bool { return l.isUnblocked(id) && !l.isSilenced(id) }
 
 // The second site takes longer than SiteLive and WriteTimeout to sync an entry.

@@ -16,7 +16,6 @@ import (
 const (
 	firstFormat = 1 // of a state without a format record
 
-	Format060 = 5 // release 0.6.0
 	Format070 = 6 // release 0.7.0
 
 	// NewestFormat is the format of this release.

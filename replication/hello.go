@@ -45,7 +45,7 @@ func (db *DB) ownHello() raftnet.Hello {
 // checkHello decides whether a peer's replica is compatible with this one. If the hello shows that this replica is
 // superseded or that this release is too old, the error is also reported as fatal.
 func (db *DB) checkHello(id peer.ID, theirs raftnet.Hello) error {
-	if db.isTooOld(id, theirs) {
+	if theirs.Highest < max(PreviousFormat, db.machine.activeFormat().Format) {
 		return fmt.Errorf("%w: install %s there", errOldRelease, releaseOf(db.machine.maxFormat))
 	}
 	if theirs.Fresh && db.hasVote(id) {
@@ -76,16 +76,6 @@ func (db *DB) checkHello(id peer.ID, theirs raftnet.Hello) error {
 		db.diverged.adoptVerdicts(theirs.History)
 	}
 	return err
-}
-
-// isTooOld reports whether a peer's release cannot run beside this one. Several old releases share PreviousFormat, so
-// the cluster tells those apart.
-func (db *DB) isTooOld(id peer.ID, theirs raftnet.Hello) bool {
-	if theirs.Highest < max(PreviousFormat, db.machine.activeFormat().Format) {
-		return true
-	}
-	availability := db.config.Availability
-	return theirs.Highest < db.machine.maxFormat && availability != nil && availability.IsRefused(id)
 }
 
 // generationByLocalClock returns a peer's generation, with its time corrected if the two clocks clearly differ.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/s3test"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 )
 
@@ -58,7 +59,7 @@ func waitBackups(ts *testscript.TestScript, _ bool, args []string) {
 
 // waitjournal DIR waits until the journal in $TARGET has grown since the last call. It gets the keys from the node in DIR.
 func waitJournal(ts *testscript.TestScript, _ bool, args []string) {
-	exported, err := api.Dial(ts.MkAbs(args[0])).BackupKeys(context.Background())
+	exported, err := apitest.BackupKeys(context.Background(), api.Dial(ts.MkAbs(args[0])))
 	ts.Check(err)
 	keys, err := backupformat.DecodeKeys(exported.Keys)
 	ts.Check(err)

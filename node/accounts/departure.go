@@ -131,8 +131,6 @@ func (d departure) leaveGroups(ctx context.Context, groups []string) error {
 	for _, group := range groups {
 		err := d.changeMembersIfLeft(ctx, func(tx authz.ReadWriter) error {
 			drivetree.RemoveFromGroup(tx, group, d.account)
-			// Rewrite the group's record so that a node of the previous release writes the change to its journal.
-			drivetree.PutGroup(tx, group)
 			drivetree.DropUnusedGroup(tx, group)
 			return nil
 		})

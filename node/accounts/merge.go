@@ -75,7 +75,6 @@ func (m merger) moveGroup(tx *replication.Tx) (bool, error) {
 	return true, m.runAudited(tx, func(tx authz.ReadWriter) error {
 		drivetree.AddToGroup(tx, groups[0], m.Into)
 		drivetree.RemoveFromGroup(tx, groups[0], m.From)
-		drivetree.PutGroup(tx, groups[0]) // the previous release's journal watches this record
 		return nil
 	})
 }

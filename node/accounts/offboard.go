@@ -269,7 +269,7 @@ func (d departure) admitColleague(
 		return err
 	}
 	m := drivetree.Member{Account: o.To, Address: address, Permission: drivetree.Manage, Since: d.at, Entry: entryID}
-	if d.audit != nil && d.audit.By != string(o.To) && address != "" && d.ledger.Status().Format >= replication.Format060 {
+	if d.audit != nil && d.audit.By != string(o.To) && address != "" {
 		by := authz.AccountID(d.audit.By)
 		drivetree.QueueNotice(tx, drivetree.Notice{Drive: folder, To: address, Topic: drivetree.TopicHandover, About: o.Account, By: by, At: d.at})
 	}

@@ -4,7 +4,6 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/cluster"
 	"github.com/valise-mail/valise/node/cluster/keyring"
-	"github.com/valise-mail/valise/replication"
 )
 
 // SecondFactors implements session.SecondFactors, with the key that also encrypts the passwords of mailboxes.
@@ -22,9 +21,4 @@ func (s SecondFactors) Seal(factorID, secret string) (sealed authz.Sealed, err e
 func (s SecondFactors) Open(factorID string, sealed authz.Sealed) (string, error) {
 	secret, err := s.Cluster.Keys.OpenUnder(keyring.Mail, sealed.Epoch, secondFactorAAD(factorID), sealed.Box)
 	return string(secret), err
-}
-
-// CheckAvailable fails until all nodes have been upgraded.
-func (s SecondFactors) CheckAvailable() error {
-	return s.Cluster.RequireFormat(replication.Format060, "set up a second factor")
 }

@@ -261,8 +261,6 @@ type Admin struct {
 	NewKeysFile func(context.Context) (KeysResponse, error) `route:"POST /v1/backups/keys/new"`
 	// KeysFileStored records that they were saved. That file then replaces the previous one, which is returned.
 	KeysFileStored func(context.Context, KeysFile) (KeysFile, error) `route:"POST /v1/backups/keys/stored"`
-	// BackupKeys is NewKeysFile and KeysFileStored in one step.
-	BackupKeys func(context.Context) (KeysResponse, error) `route:"POST /v1/backups/keys"`
 	// ForgetBackup records that a backup's directory was deleted.
 	ForgetBackup func(context.Context, ForgetBackupRequest) error `route:"POST /v1/backups/gone"`
 	// GiveUpGenerations accepts the damage of backup generations.

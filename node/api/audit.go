@@ -152,5 +152,5 @@ const (
 	MountAgent = "Valise (mount)"
 )
 
-// ReleaseHeader is the header in which those clients state their release.
+// ReleaseHeader is the header in which those clients, and the responses of the HTTP API, state their release.
 const ReleaseHeader = "Valise-Release"

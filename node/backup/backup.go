@@ -360,7 +360,7 @@ func (a Admin) Backup(
 	})
 }
 
-// SealKeys encrypts the result of BackupKeys with a passphrase, in the age file format. work is the scrypt work factor;
+// SealKeys encrypts the result of NewKeysFile with a passphrase, in the age file format. work is the scrypt work factor;
 // 0 means the default.
 func SealKeys(keys []byte, passphrase string, work int) ([]byte, error) {
 	return backupformat.Seal(keys, passphrase, work)

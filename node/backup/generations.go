@@ -36,7 +36,6 @@ func RecordInventory(tx *replication.Tx, inventory backupformat.Inventory) error
 		r.States = append(r.States, state)
 	}
 	slices.SortStableFunc(r.States, func(a, b State) int { return cmp.Compare(a.State, b.State) })
-	r.HasPolicy = !newest.Retention.IsZero()
 	r.Changes = changesOf(inventory, restored)
 	r.Unreadable = inventory.Unreadable
 	r.Condition.set(inventory.Condition)

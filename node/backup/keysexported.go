@@ -70,15 +70,6 @@ func (a Admin) KeysFileStored(ctx context.Context, file api.KeysFile) (previous 
 	return previous, records.WithHint(err)
 }
 
-// BackupKeys is NewKeysFile and KeysFileStored in one step.
-func (a Admin) BackupKeys(ctx context.Context) (api.KeysResponse, error) {
-	resp, err := a.NewKeysFile(ctx)
-	if err == nil {
-		_, err = a.KeysFileStored(ctx, resp.File)
-	}
-	return resp, err
-}
-
 // DescribeKeysFile returns the public facts about the keys of a keys file.
 func DescribeKeysFile(k backupformat.Keys) api.KeysFile {
 	return api.KeysFile{Recipient: k.Recipient(), Epoch: k.ContentEpoch(), Created: k.Created.UTC().Truncate(time.Second)}

@@ -25,7 +25,6 @@ func (s *Schedule) Parts(drives *folders.Folders) service.Parts {
 			ops.StartBackup = a.StartBackup
 			ops.NewKeysFile = a.NewKeysFile
 			ops.KeysFileStored = a.KeysFileStored
-			ops.BackupKeys = a.BackupKeys
 			ops.ForgetBackup = a.ForgetBackup
 			ops.GiveUpGenerations = a.GiveUpGenerations
 			ops.RestoreTested = a.RestoreTested

@@ -22,8 +22,8 @@ import (
 // A Record lists the snapshots ("states") in one backup folder. It is stored in the ledger, the replicated metadata
 // database, so that the cluster knows its backups without access to their disks.
 type Record struct {
-	States     []State   `cbor:"1,keyasint"`
-	HasPolicy  bool      `cbor:"2,keyasint,omitempty"` // release 0.5.0 warns unless it is set
+	States []State `cbor:"1,keyasint"`
+	// Key 2 belongs to release 0.5.0.
 	Unreadable []uint64  `cbor:"3,keyasint,omitempty"` // as in backup.Inventory
 	Condition  Condition `cbor:"4,keyasint,omitzero"`
 	// Changes is set if the target has or gets change sets. They have no state before this one.

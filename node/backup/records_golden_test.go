@@ -2,9 +2,11 @@ package backup
 
 import (
 	"encoding/hex"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/links"
 	"github.com/valise-mail/valise/replication"
@@ -14,7 +16,11 @@ func TestGoldenRecordWithGenerations(t *testing.T) {
 	t.Parallel()
 	const golden = "a30181a40102021a6b49d2000560081a6b49e01002f5038101"
 	at := time.Unix(1_800_000_000, 0).UTC()
-	record := Record{States: []State{{State: 2, At: at, PruneAt: at.Add(time.Hour)}}, HasPolicy: true, Unreadable: []uint64{1}}
+	var record Record
+	must.OK(t, replication.Unmarshal(must.Value[[]byte](t)(hex.DecodeString(golden)), &record))
+	if len(record.States) != 1 || !record.States[0].PruneAt.Equal(at.Add(time.Hour)) || !slices.Equal(record.Unreadable, []uint64{1}) {
+		t.Errorf("decoded as %+v", record)
+	}
 	data, err := replication.Marshal(record)
 	if got := hex.EncodeToString(data); err != nil || got != golden {
 		t.Errorf("encoded as %s (%v)", got, err)

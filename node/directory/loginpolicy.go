@@ -36,11 +36,6 @@ func (a Admin) LoginPolicy(ctx context.Context, r api.LoginPolicy) (api.LoginPol
 			return errhint.Add(errkind.Invalidf("cannot require provider login: there is no identity provider"),
 				`run "valise provider add" first`)
 		}
-		if policy.SecondFactor {
-			if err := a.Cluster.RequireFormat(replication.Format060, "require a second factor"); err != nil {
-				return err
-			}
-		}
 		described := describePolicy(policy)
 		adminlog.Record(tx, event.WithDetail("require: %s, for: %s", described.Require, described.For))
 		return authz.PutLoginPolicy(tx, policy)

@@ -34,6 +34,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/cluster/keyring"
 	"github.com/valise-mail/valise/node/federation/protocol"
@@ -372,7 +373,7 @@ func (o *org) filesUnder(dir string) map[string][]byte {
 
 func (o *org) keysFile() []byte {
 	o.t.Helper()
-	response, err := o.admin().BackupKeys(o.ctx)
+	response, err := apitest.BackupKeys(o.ctx, o.admin())
 	must.OK(o.t, err)
 	return response.Keys
 }

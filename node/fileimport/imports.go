@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -107,11 +106,6 @@ func (a Admin) Entries(ctx context.Context, batch io.Reader) ([]importtypes.Resu
 	if err := a.Cluster.CatchUp(ctx); err != nil {
 		return nil, records.WithHint(err)
 	}
-	if slices.ContainsFunc(items, movesFile) { // an older node would show the versions that a transfer hides
-		if err := a.Cluster.RequireFormat(replication.Format060, "cut over an import"); err != nil {
-			return nil, err
-		}
-	}
 	results := make([]importtypes.Result, len(items))
 	if err := a.createFolders(ctx, items, results); err != nil {
 		return nil, records.WithHint(err)
@@ -141,10 +135,6 @@ func (a Admin) Entries(ctx context.Context, batch io.Reader) ([]importtypes.Resu
 		return nil
 	})
 	return results, err
-}
-
-func movesFile(item importtypes.Item) bool {
-	return !item.DryRun && !item.Folder && (item.Action == importtypes.CutOver || item.Action == importtypes.Retire)
 }
 
 func readItems(batch *bufio.Reader) (items []importtypes.Item, err error) {

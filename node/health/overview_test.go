@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/mailreport"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/health/growth"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/replication"
@@ -78,7 +79,7 @@ func TestChecklistFollowsTheSetupOfOneSite(t *testing.T) {
 	tab.Open("/health").WantText("4 of 7 done")
 	f.Backup()
 	tab.Open("/health").WantText("4 of 7 done") // it counts only together with its keys
-	must.Value[api.KeysResponse](t)(admin.BackupKeys(ctx))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(ctx, admin))
 	wantNoText(t, tab.Open("/health").WantText("Kept out of mailboxes"), "Finish setting up")
 }
 

@@ -79,11 +79,6 @@ func ownLinkTo(tx authz.Reader, account authz.AccountID, link authz.GrantID, id 
 	return g, g.Files[i], nil
 }
 
-// mayHaveOldNodes reports whether a node of release 0.5.0 can still save files, and so leave their links live.
-func (l *Links) mayHaveOldNodes() bool {
-	return l.Cluster.Ledger.Status().Format < replication.Format060
-}
-
 // UpdateMessage gives the recipients of a link's message the newest version of a file. With live, they also get later ones. For
 // a folder, it confirms a link that a move has closed.
 func (s UserService) UpdateMessage(
@@ -140,7 +135,7 @@ func (s UserService) UpdateMessage(
 		if _, current, err := filerecords.Newest(tx, id); err != nil || !current.Root.Equals(newest.Root) {
 			return cmp.Or(err, api.ErrChanged)
 		}
-		return filerecords.UpdateLink(tx, g.ID, id, live, l.mayHaveOldNodes())
+		return filerecords.UpdateLink(tx, g.ID, id, live)
 	})...)
 }
 
@@ -193,14 +188,14 @@ func (l *Links) UpdatePinned(ctx context.Context, account authz.AccountID, id au
 		if _, current, err := filerecords.Newest(tx, id); err != nil || !current.Root.Equals(newest) {
 			return cmp.Or(err, api.ErrChanged)
 		}
-		return filerecords.UpdateLink(tx, links[i], id, false /* live */, l.mayHaveOldNodes())
+		return filerecords.UpdateLink(tx, links[i], id, false /* live */)
 	})...))
 }
 
 // DecideOldLinks records what the links of release 0.5.0 serve. It is a pass for cluster.Migrate.
 func (l *Links) DecideOldLinks(ctx context.Context) error {
 	const batchSize = 1000
-	for from := authz.GrantPrefix(); from != nil && !l.mayHaveOldNodes(); {
+	for from := authz.GrantPrefix(); from != nil; {
 		var undecided []linkedFile
 		err := l.Cluster.Ledger.View(func(tx *replication.Tx) error {
 			for key, data := range tx.Scan(from, replication.PrefixEnd(authz.GrantPrefix())) {

@@ -251,7 +251,7 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 			entry.file.Chosen = s.Terms.ForwardedBy != "" // as another message, it would stop edits from reaching the first
 		}
 		if err == nil && !linkstate.IsFolder(entry.file) && s.archived == nil {
-			entry.file, err = filerecords.NewLink(tx, entry.file, s.SentMessage, l.mayHaveOldNodes())
+			entry.file, err = filerecords.NewLink(tx, entry.file, s.SentMessage)
 		}
 		if err != nil {
 			return err

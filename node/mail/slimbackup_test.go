@@ -11,13 +11,14 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 func exportKeys(t *testing.T, n *nodetest.Node) {
 	t.Helper()
-	must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(t.Context()))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), n.Admin()))
 }
 
 // startBackedUp starts a single node that can slim in one run.

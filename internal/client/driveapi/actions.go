@@ -29,7 +29,7 @@ func (c *Client) Do(ctx context.Context, actions ...api.Action) iter.Seq2[api.Ac
 
 			var answer api.ActionResults
 			err := c.Call(ctx, Request{Method: http.MethodPost, Path: "batch/actions"}, api.ActionBatch{Actions: batch}, &answer)
-			if isClientError(err) { // none has begun, as with a server of the previous release
+			if isClientError(err) { // none has begun, so each gets its own result
 				size = 1
 				continue
 			}

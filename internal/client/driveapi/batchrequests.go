@@ -179,9 +179,6 @@ func (c *Client) compareBatch(ctx context.Context, batch []*smallTransfer) error
 	}
 	var result api.KnownChunkBatch
 	err := c.Call(ctx, Request{Method: http.MethodPost, Path: "batch/chunks"}, query, &result)
-	if Status(err) == http.StatusNotFound { // release 0.5.0 has only the other kinds of batch
-		return nil
-	}
 	if err != nil || len(result.Files) != len(batch) {
 		return cmp.Or(err, errBatchResponse)
 	}

@@ -22,8 +22,7 @@
 //
 // # Listings
 //
-// [Client.ListAll] resolves many paths, and lists many folders or whole trees, in a few requests. With a server of the
-// previous release, it makes one for each lookup.
+// [Client.ListAll] resolves many paths, and lists many folders or whole trees, in a few requests.
 //
 // # Failures
 //
@@ -120,6 +119,10 @@ func (c *Client) Send(ctx context.Context, request Request) (*http.Response, err
 	resp, err := c.doCompressed(req, request)
 	if err != nil {
 		return resp, c.describeTransportError(ctx, err)
+	}
+	if isFromOldServer(resp) {
+		resp.Body.Close()
+		return nil, ErrServerTooOld
 	}
 	c.decode(resp, request)
 	if resp.StatusCode/100 != 2 {
@@ -488,8 +491,7 @@ func (c *Client) Sent(ctx context.Context, to string, limit int) ([]api.LinkStat
 			return nil, err
 		}
 		for _, link := range page.Links {
-			isOutgoing := link.Writer == ""                        // Writer is the sender of an incoming message
-			if isOutgoing && (to == "" || link.HasRecipient(to)) { // release 0.5.0 ignores the filter
+			if link.Writer == "" { // only an incoming message has one
 				links = append(links, link)
 			}
 		}

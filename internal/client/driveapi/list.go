@@ -53,7 +53,7 @@ func (c *Copier) ListAll(ctx context.Context, lookups ...api.Lookup) iter.Seq2[a
 type lister struct {
 	*Client
 	retry     func(op func() error) error
-	noBatches bool // one has failed, but not because of its first lookup, as with a server of the previous release
+	noBatches bool // one has failed, but not because of its first lookup
 }
 
 func (l *lister) all(ctx context.Context, lookups []api.Lookup) iter.Seq2[api.Listing, error] {

@@ -1,20 +1,18 @@
 package driveapi
 
 import (
-	"context"
 	"errors"
 	"net/http"
+
+	"github.com/valise-mail/valise/internal/base/release"
+	"github.com/valise-mail/valise/node/api"
 )
 
 // ErrServerTooOld means that the server runs a release that this client does not support.
-var ErrServerTooOld = errors.New("the server needs an upgrade to Valise 0.5.0 or later; ask its operator")
+var ErrServerTooOld = errors.New("the server needs an upgrade to Valise " + release.Previous + " or later; ask its operator")
 
-// CheckRelease returns ErrServerTooOld or nil, which includes a server that does not respond. It needs no token.
-func (c *Client) CheckRelease(ctx context.Context) error {
-	// The API has no version. This path is new in 0.5.0, which rejects the method with status 405.
-	err := c.Call(ctx, Request{Method: http.MethodGet, Path: "links/0/replace"}, nil, new(struct{}))
-	if Status(err) == http.StatusNotFound {
-		return ErrServerTooOld
-	}
-	return nil
+// isFromOldServer reports whether a response states a release before the previous one. A proxy's own responses state none.
+func isFromOldServer(resp *http.Response) bool {
+	stated := resp.Header.Get(api.ReleaseHeader)
+	return stated != "" && release.IsTooOld(stated)
 }

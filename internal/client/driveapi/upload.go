@@ -332,8 +332,8 @@ func (c *Copier) storeSmall(ctx context.Context, uploadPlan plan, t target) (ent
 		return c.Call(ctx, uploadPlan.setBody(request, 0, c), nil, &entry)
 	}
 	err = c.retry(ctx, func() (int64, error) {
-		// A batch has no deltas, JSON would alter the name, and a node of release 0.5.0 would reject the attribute.
-		if uploadPlan.parts != nil || !utf8.ValidString(t.name) || t.attributes.Recreated {
+		// A batch has no deltas, and JSON would alter the name.
+		if uploadPlan.parts != nil || !utf8.ValidString(t.name) {
 			return 0, alone()
 		}
 		size := uploadPlan.file.stamp.Size

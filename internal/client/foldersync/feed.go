@@ -34,7 +34,6 @@ type feed struct {
 	await    func(context.Context, func()) // runs a request, which must not access the trees
 	onChange func(syncItem)
 
-	isSupported      bool                 // the server's release has been checked
 	polled           *pollResult          // see takePolled
 	hasUnreadChanges bool                 // there may be unread changes
 	aheadOfCursor    bool                 // a listing or response has put the tree ahead of the cursor
@@ -91,15 +90,6 @@ func (f *feed) readChanges(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-	}
-
-	if !f.isSupported {
-		var err error
-		f.await(ctx, func() { err = client.CheckRelease(ctx) })
-		if err != nil {
-			return err
-		}
-		f.isSupported = true
 	}
 
 	folderGone := slices.ContainsFunc(resp.Changes, func(c api.DriveChange) bool {

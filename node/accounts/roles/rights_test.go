@@ -13,7 +13,7 @@ func TestOperatorOperationsAreUnreachable(t *testing.T) {
 	t.Parallel()
 	operatorOnly := []string{
 		// Keys and credentials
-		"BackupKeys", "RotateKeys", "AddPassword", "AddAccount", "ConfigureSCIM",
+		"RotateKeys", "AddPassword", "AddAccount", "ConfigureSCIM",
 		"SyncLDAP", "NewKeysFile", "KeysFileStored",
 		// Content, file names and link tokens
 		"Original", "Share", "Put", "Files", "DriveFiles", "LostFiles",
@@ -29,8 +29,8 @@ func TestOperatorOperationsAreUnreachable(t *testing.T) {
 			t.Errorf("pages can call %s, or it does not exist", name)
 		}
 	}
-	if _, err := acting(&api.Admin{}).BackupKeys(t.Context()); !errors.Is(err, errOperatorOnly) {
-		t.Errorf("a form's call of BackupKeys: got %v, want %v", err, errOperatorOnly)
+	if _, err := acting(&api.Admin{}).NewKeysFile(t.Context()); !errors.Is(err, errOperatorOnly) {
+		t.Errorf("a form's call of NewKeysFile: got %v, want %v", err, errOperatorOnly)
 	}
 }
 

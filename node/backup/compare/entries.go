@@ -60,7 +60,7 @@ func (c *comparison) changedEntries() []authz.FileID {
 	ids := filerecords.FilesOfKeys(c.later.Changed)
 	for key := range c.later.Changed(drivetree.EntryPrefix()) {
 		if value, exists := c.before.Get(key); exists {
-			e, _, _ := drivetree.DecodeEntry(key, value) // nobody can open an entry that cannot be decoded
+			e, _ := drivetree.DecodeEntry(key, value) // nobody can open an entry that cannot be decoded
 			ids = append(ids, e.Resource().ID)
 		}
 	}

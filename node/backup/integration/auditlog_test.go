@@ -9,6 +9,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/audit/auditlog"
@@ -55,7 +56,7 @@ func TestAuditEventsAloneReachTheBackup(t *testing.T) {
 		recordDownloads(t, f.Node, count)
 		awaitNextChangeSet()
 	}
-	keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys // an administrative event
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys // an administrative event
 	awaitNextChangeSet()
 	nodetest.WantEqual(t, "the shipped segments", countRecords(t, f.Node, "wh"), segments)
 	must.OK(t, f.Node.Close())

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/drive/filerecords"
@@ -125,7 +126,7 @@ func TestRestoreCopiesLargeLedgerInBatches(t *testing.T) {
 	if _, err := n.Backup(t.Context(), backup.Options{FS: fs, Dir: "/backup"}); err != nil {
 		t.Fatal(err)
 	}
-	keys, err := n.Admin().BackupKeys(t.Context())
+	keys, err := apitest.BackupKeys(t.Context(), n.Admin())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +177,7 @@ func TestStatusWarnsOfOutdatedBackupKeys(t *testing.T) {
 	wantWarning("exported by an earlier release", false)
 	must.Value[api.KeysRotated](t)(a.RotateKeys(ctx))
 	wantWarning("rotated after the export", true)
-	must.Value[api.KeysResponse](t)(a.BackupKeys(ctx))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(ctx, a))
 	wantWarning("exported again", false)
 	must.Value[api.KeysRotated](t)(a.RotateKeys(ctx))
 	wantWarning("rotated after an export with an identity", false)

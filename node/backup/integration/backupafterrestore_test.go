@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -66,7 +67,7 @@ func TestJournalFileIsNotWrittenBeforeTheComparison(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRestoreFixture(t)
 	r.BackUpAndPlaceHold()
-	keys := must.Value[api.KeysResponse](t)(r.Node.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), r.Node.Admin())).Keys
 	r.Node.Close()
 	readJournal := func() []byte { return must.Value[[]byte](t)(os.ReadFile(r.JournalFile)) }
 	before := readJournal()

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
@@ -118,7 +119,7 @@ func TestScheduledTargetGetsTheJournalContinuously(t *testing.T) {
 	c.TestHooks.FS = disk
 	must.OK(t, disk.MkdirAll(c.Backup.Dir, 0o700))
 	n := nodetest.InitAndStart(t, c)
-	keys := must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(t.Context())).Keys))
+	keys := must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), n.Admin())).Keys))
 	f := &fileRestoreFixture{t: t, drive: nodetest.DriveOf(t, n, nodetest.AddSender(t, n))}
 	caughtUp := func() bool {
 		stored, err := io.ReadAll(must.Value[*backupformat.Journal](t)(backupformat.Folder(disk, c.Backup.Dir).Journal(keys)))

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -84,7 +85,7 @@ func TestOldBackupDistrustsTheClockForADayAndKeepsItsTrash(t *testing.T) {
 	f := newRollbackFixture(t)
 	f.ann().Apply(api.DriveStep{Delete: f.ann().Save("", "plan", "plan").ID})
 	f.Backup()
-	keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys
 	must.OK(t, f.Node.Close())
 	f.Advance(clockYear)
 	f.Node = f.RestoreWith(restore.Options{JournalFromBackup: true, Keys: keys})
@@ -166,7 +167,7 @@ func TestClusterRestoredWithWrongClockBacksUp(t *testing.T) {
 		link := f.link("linked")
 		f.Backup()
 		f.WithClockError(wrong, func() {
-			keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys
+			keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys
 			c := f.Config()
 			_, err := node.Restore(t.Context(), c, restore.Options{FS: f.BackupFS, From: "/backup", Keys: keys, JournalFromBackup: true})
 			if wrong == clockErrors[0] && strings.Contains(errhint.Of(err), "set the clock") {

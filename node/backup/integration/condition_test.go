@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -96,7 +97,7 @@ func TestEvidenceOfAnyCommandFailsCheckUntilRepaired(t *testing.T) {
 			t.Parallel()
 			f := conditionFixture{newRollbackFixture(t)}
 			f.backUpAndDamage()
-			keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys
+			keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys
 			err := command(f, restore.Options{FS: f.BackupFS, From: "/backup", Keys: keys})
 			if !errors.Is(err, backupformat.ErrDamaged) || strings.Contains(errhint.Of(backup.Hint(err)), "delete") {
 				t.Fatalf("got %v with the hint %q", err, errhint.Of(err))
@@ -123,7 +124,7 @@ func TestDamageThatRestoreFileFindsCanBeGivenUp(t *testing.T) {
 	f, ctx := conditionFixture{newRollbackFixture(t)}, t.Context()
 	file := f.backUpAndDamage()
 	files := &fileRestoreFixture{t: t, node: f.Node, drive: f.ann().Client, disk: f.BackupFS}
-	files.keys = must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(ctx)).Keys
+	files.keys = must.Value[api.KeysResponse](t)(apitest.BackupKeys(ctx, f.Node.Admin())).Keys
 	files.purge(file)
 	_, err := files.tryRestore(api.RestoreFileRequest{Account: "ann@example.org", File: file.ID, IncludeDeleted: true})
 	if !errors.Is(err, api.ErrPartial) {

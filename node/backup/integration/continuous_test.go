@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -55,7 +56,7 @@ func TestRestoreIncludesTheChangesUnlessAGenerationIsSelected(t *testing.T) {
 	f.revoke(revoked)
 	f.awaitJournal()
 	awaitChanges(t, f.Node)
-	keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys
 	must.OK(t, f.Node.Close())
 
 	restored := f.RestoreWith(restore.Options{Keys: keys, JournalFromBackup: true})
@@ -196,7 +197,7 @@ func TestLostNodeKeepsItsLinks(t *testing.T) {
 func loseNodeWhileSending(t *testing.T, c node.Config, seed uint64, cutOff func() restore.Options) {
 	n := nodetest.InitAndStart(t, c)
 	ann := nodetest.NewEmployee(t, n, "ann")
-	keys := must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), n.Admin())).Keys
 	awaitChanges(t, n)
 
 	stop := make(chan struct{})
@@ -259,7 +260,7 @@ func TestOtherNodeWaitsUntilItsFileIsBackedUp(t *testing.T) {
 	nodetest.Eventually(t, "the schedule to be known", func() bool {
 		return len(must.Value[api.BackupStatus](t)(backup.Admin{Operator: berlin.Operator()}.BackupStatus(t.Context())).Targets) == 1
 	})
-	keys := must.Value[api.KeysResponse](t)(berlin.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), berlin.Admin())).Keys
 	ann := nodetest.NewEmployee(t, berlin, "ann")
 	sent := ann.PrepareMail("a.txt", "text")
 	link := ann.Send(sent)

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/mailbox"
@@ -52,7 +53,7 @@ func TestBackupCountsOnlyOnceItsKeysAreExported(t *testing.T) {
 	wantCounted(f.Node, false)
 	wantFinding(t, f.Node, "backup", api.Warning+": no backup can be restored")
 
-	must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context()))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin()))
 	wantCounted(f.Node, true)
 	wantFinding(t, f.Node, "backup", api.Good)
 	journal, _ := f.Journals()

@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -27,7 +28,7 @@ func TestTrialHasNoEffectOutsideItself(t *testing.T) {
 	link, plan := f.link("linked"), f.ann().Save("", "plan", "plan")
 	must.OK(t, f.Node.Admin().AddMailbox(t.Context(), nodetest.MailboxAt(f.owner.Address, f.StartMailServer().Addr)))
 	f.Backup()
-	keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys
 	must.OK(t, f.Node.Close())
 	outside := func() string {
 		target := vfs.NewMem()

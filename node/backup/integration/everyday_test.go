@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -87,7 +88,7 @@ func TestFirstBackupToASwappedDiskHasTheJournal(t *testing.T) {
 	f := newRollbackFixture(t)
 	f.revoke(f.link("revoked"))
 	f.schedule()
-	keys := must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys))
+	keys := must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys))
 
 	must.OK(t, f.BackupFS.Rename("/backup", "/first-disk"))
 	must.Value[api.BackupDone](t)(f.Node.Backup(t.Context(), backup.Options{FS: f.BackupFS, Dir: "/backup", StartOver: true}))

@@ -9,6 +9,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/testutil/s3test"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -23,7 +24,7 @@ func TestStoppingNodeWritesItsLastChangesToTheBucket(t *testing.T) {
 	c.Backup.S3Endpoint = bucket.Endpoint
 	c.Backup.S3CredentialsFile = bucket.CredentialsFile
 	n := nodetest.InitAndStart(t, c)
-	keys := must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(t.Context())).Keys))
+	keys := must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), n.Admin())).Keys))
 	f := &fileRestoreFixture{t: t, drive: nodetest.DriveOf(t, n, nodetest.AddSender(t, n))}
 	file := f.store(api.DriveTop, "a.txt", "a")
 	nodetest.Eventually(t, "a backup", func() bool { // the scheduled one may be running

@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -40,7 +41,7 @@ func newFileRestoreFixture(t *testing.T) *fileRestoreFixture {
 func (f *fileRestoreFixture) backUp() {
 	f.t.Helper()
 	must.Value[api.BackupDone](f.t)(f.node.Backup(f.t.Context(), backup.Options{FS: f.disk, Dir: "/backup"}))
-	f.keys = must.Value[api.KeysResponse](f.t)(f.node.Admin().BackupKeys(f.t.Context())).Keys
+	f.keys = must.Value[api.KeysResponse](f.t)(apitest.BackupKeys(f.t.Context(), f.node.Admin())).Keys
 }
 
 func (f *fileRestoreFixture) apply(step api.DriveStep) api.DriveEntry {
@@ -371,7 +372,7 @@ func TestRestoreFilesFromBeforeSharing(t *testing.T) {
 
 	nodetest.ShareFolder(t, d, api.ShareFolderRequest{Folder: folder.ID})
 	nodetest.StoreText(t, d, changed.ID, "", changed.CID, "now")
-	keys := must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(ctx)).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(ctx, n.Admin())).Keys
 	must.Value[api.RestoreFileDone](t)(n.Admin().RestoreFile(ctx,
 		api.RestoreFileRequest{Dir: dir, Keys: keys, Account: string(id), All: true}, func(api.BackupProgress) {}))
 	restored := must.Value[api.Listing](t)(d.Lookup(ctx, "", "Tender (restored)", "")).Entries

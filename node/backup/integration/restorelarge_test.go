@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -50,7 +51,7 @@ func newLargeBackup(t *testing.T, changes ...func(b *largeBackup, owner nodetest
 		}
 		return nil
 	}))
-	keys := must.Value[api.KeysResponse](t)(b.Node.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), b.Node.Admin())).Keys
 	b.options = restore.Options{FS: counting, From: "/backup", Keys: keys, JournalFromBackup: true}
 	b.Node.Close()
 	return b

@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -149,7 +150,7 @@ func (m *model) checkDamagedJournal(journal []byte, later *modelState) {
 }
 
 func (m *model) exportKeys() []byte {
-	return must.Value[api.KeysResponse](m.T)(m.Node.Admin().BackupKeys(m.T.Context())).Keys
+	return must.Value[api.KeysResponse](m.T)(apitest.BackupKeys(m.T.Context(), m.Node.Admin())).Keys
 }
 
 // checkAfterAttack lets an intruder overwrite and delete files. That must close nothing which was unchanged before.
@@ -182,7 +183,7 @@ func (m *model) checkRepeatedRestore() {
 	restored := m.RestoreWith(restore.Options{JournalFromBackup: true})
 	first := m.check("older generation, journal in the backup", restored, later).got
 	m.Generation = must.Value[api.BackupDone](m.T)(restored.Backup(m.T.Context(), backup.Options{FS: m.BackupFS, Dir: "/backup"})).State
-	keys := must.Value[api.KeysResponse](m.T)(restored.Admin().BackupKeys(m.T.Context())).Keys
+	keys := must.Value[api.KeysResponse](m.T)(apitest.BackupKeys(m.T.Context(), restored.Admin())).Keys
 	restored.Close()
 
 	m.Advance(2 * time.Second)

@@ -183,7 +183,7 @@ func (m *model) readDrives(tx *replication.Tx, s *modelState) (abandoned map[aut
 // readEntries adds every file and folder to s, and checks that each is reachable and counted against its quota.
 func (m *model) readEntries(tx *replication.Tx, s *modelState, abandoned map[authz.AccountID]bool) error {
 	for key, value := range tx.Scan(drivetree.EntryPrefix(), replication.PrefixEnd(drivetree.EntryPrefix())) {
-		e, _, err := drivetree.DecodeEntry(key, value)
+		e, err := drivetree.DecodeEntry(key, value)
 		if err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/drive/filerecords"
@@ -101,7 +102,7 @@ func TestRestoreTestReadsTheJournal(t *testing.T) {
 	t.Parallel()
 	f := nodetest.NewRestoreFixture(t)
 	f.Backup()
-	keys := must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context())).Keys
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin())).Keys
 	f.Node.Close()
 	target := backupformat.Folder(f.BackupFS, "/backup")
 	stored := must.Value[*backupformat.Journal](t)(target.Journal(must.Value[backupformat.Keys](t)(backupformat.DecodeKeys(keys))))

@@ -20,6 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -126,7 +127,7 @@ func (f rollbackFixture) schedule() {
 
 func (f rollbackFixture) awaitJournal() {
 	f.T.Helper()
-	keys := must.Value[backupformat.Keys](f.T)(backupformat.DecodeKeys(must.Value[api.KeysResponse](f.T)(f.Node.Admin().BackupKeys(f.T.Context())).Keys))
+	keys := must.Value[backupformat.Keys](f.T)(backupformat.DecodeKeys(must.Value[api.KeysResponse](f.T)(apitest.BackupKeys(f.T.Context(), f.Node.Admin())).Keys))
 	nodetest.Eventually(f.T, "the journal in the target", func() bool {
 		journal, err := backupformat.Folder(f.BackupFS, "/backup").Journal(keys)
 		if err != nil {

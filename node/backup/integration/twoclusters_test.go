@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -25,7 +26,7 @@ func TestForkedClustersCannotShareBackup(t *testing.T) {
 		old := nodetest.New(t)
 		must.Value[api.BackupDone](t)(old.Backup(ctx, folder))
 		c := nodetest.Config(t)
-		keys := must.Value[api.KeysResponse](t)(old.Admin().BackupKeys(ctx))
+		keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(ctx, old.Admin()))
 		must.Value[restore.Result](t)(node.Restore(ctx, c,
 			restore.Options{FS: folder.FS, From: folder.Dir, Keys: keys.Keys, Lost: true}))
 		restoredAt := time.Now().Truncate(time.Second)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -54,7 +55,7 @@ func (f rollbackFixture) awaitNewHistory() {
 }
 
 func (f rollbackFixture) keys() []byte {
-	return must.Value[api.KeysResponse](f.T)(f.Node.Admin().BackupKeys(f.T.Context())).Keys
+	return must.Value[api.KeysResponse](f.T)(apitest.BackupKeys(f.T.Context(), f.Node.Admin())).Keys
 }
 
 func (f rollbackFixture) wantNotices(want int) {

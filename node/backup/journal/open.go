@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/backup/compare"
 	"github.com/valise-mail/valise/node/backup/reopening"
-	"github.com/valise-mail/valise/node/cluster/closure"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/links"
 	"github.com/valise-mail/valise/replication"
@@ -100,9 +99,6 @@ func (j *Journal) open(ctx context.Context, journal io.Reader, event adminlog.Ev
 	if err == nil && hasDeletedData {
 		err = updateRollback(ctx, c.Ledger, func(r *links.Rollback) { r.Deletions = 0 })
 	}
-	if err == nil {
-		err = j.checkClosuresAreObeyed()
-	}
 	if err != nil {
 		return result, err
 	}
@@ -111,18 +107,6 @@ func (j *Journal) open(ctx context.Context, journal io.Reader, event adminlog.Ev
 
 func (j *Journal) source(text io.Reader) Source {
 	return Source{Text: text, Cluster: j.Cluster.File.Cluster, Keys: j.keys()}
-}
-
-// checkClosuresAreObeyed fails if something is closed while a node may run a release that would serve it.
-func (j *Journal) checkClosuresAreObeyed() error {
-	return j.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		for _, subject := range []closure.Subject{closure.Entry, closure.Link, closure.Setting, closure.Hold} {
-			if closure.Any(tx, subject) {
-				return j.Cluster.RequireFormat(replication.Format060, `open links while "valise reopen" lists anything`)
-			}
-		}
-		return nil
-	})
 }
 
 // CompareRollback ends all logins, and compares the ledger with the abandoned history. It opens the cluster only if that history's
@@ -156,7 +140,7 @@ func (j *Journal) CompareRollback(ctx context.Context, journal io.Reader, isCont
 		c.Log.WarnContext(ctx, "cannot use the revocation journal from before the rollback", "err", err)
 	}
 
-	if isContinuous && !isDamaged && j.checkClosuresAreObeyed() == nil {
+	if isContinuous && !isDamaged {
 		var digest []byte
 		if !wasUsed {
 			digest = records.ViewOr(c.Ledger, nil, digestOf) // without it, undoing the rollback closes more

@@ -47,10 +47,9 @@ func LoadMatch(tx authz.Reader, id authz.AccountID) (m Match, err error) {
 	return m, err
 }
 
-// PutMatch stores an account's Match. It also rewrites the account, which the previous release's journal watches.
+// PutMatch stores an account's Match. It fails if the account does not exist.
 func PutMatch(tx *replication.Tx, id authz.AccountID, m Match) error {
-	account, err := authz.LoadAccount(tx, id)
-	if err != nil {
+	if _, err := authz.LoadAccount(tx, id); err != nil {
 		return err
 	}
 	if m.State == NotCompared {
@@ -58,7 +57,7 @@ func PutMatch(tx *replication.Tx, id authz.AccountID, m Match) error {
 	} else {
 		records.Put(tx, MatchKey(id), m)
 	}
-	return authz.PutAccount(tx, account)
+	return nil
 }
 
 // MarkAdded records that an administrator has created an account on purpose, if a directory is connected.

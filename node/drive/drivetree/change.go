@@ -76,11 +76,9 @@ func putEntry(
 		return Entry{}, errors.Join(fmt.Errorf("%q: %w", rec.Name, ErrNameTaken), err)
 	}
 
-	if before.Parent != "" && before.Parent != string(folder) {
-		rec.Moved = true
-		if before.Parent != string(Trash) { // a user has chosen this folder, with its links
-			rec.ReturnNumber = 0
-		}
+	isMoved := before.Parent != "" && before.Parent != string(folder)
+	if isMoved && before.Parent != string(Trash) { // a user has chosen this folder, with its links
+		rec.ReturnNumber = 0
 	}
 	entry := writeEntry(tx, drive, folder, filename.Fold(rec.Name), rec)
 	appendChange(tx, entry, Changed, actor, &before)

@@ -172,8 +172,8 @@ type record struct {
 	Deleted time.Time `cbor:"10,keyasint,omitzero"`  // in the trash
 	From    string    `cbor:"11,keyasint,omitempty"` // in the trash: the previous parent
 	Shared  string    `cbor:"12,keyasint,omitempty"`
-	// Moved is set once the entry has changed folders. The journal of release 0.5.0 then records its location.
-	Moved bool `cbor:"13,keyasint,omitempty"`
+	// Key 13 belongs to release 0.5.0.
+
 	// HandedOverIn is the folder that the entry was in when its owner was offboarded.
 	HandedOverIn string `cbor:"14,keyasint,omitempty"`
 	ReceivedIn   string `cbor:"15,keyasint,omitempty"`

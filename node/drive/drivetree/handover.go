@@ -190,7 +190,6 @@ func (h Handover) Move(tx authz.ReadWriter, entry Entry, actor Actor) error {
 	}
 
 	parent := h.counterpart(entry.Parent)
-	rec.Moved = rec.Moved || parent != entry.Parent
 	if h.WholeDrive {
 		rec.HandedOverIn = string(parent)
 	}

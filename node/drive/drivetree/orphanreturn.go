@@ -263,7 +263,6 @@ func (o Orphan) Return(tx authz.ReadWriter, t Transfer, folder authz.FileID) (En
 	tx.Put(returnsKey, encode(returns))
 
 	rec.ReturnNumber = returns.Count
-	rec.Moved = true
 	rec.Deleted, rec.From = time.Time{}, ""
 	rec.rename(FreeName(tx, t.To, folder, rec.Name))
 	if err := renameFileShare(tx, o.ID, rec.Name); err != nil {

@@ -68,7 +68,7 @@ func (s *orphanSearch) scanEntries(from []byte) (next []byte, _ error) {
 		if !found {
 			return slices.Clone(sharedKeys), nil
 		}
-		e, _, err := DecodeEntry(key, value)
+		e, err := DecodeEntry(key, value)
 		if err != nil {
 			return nil, err
 		}

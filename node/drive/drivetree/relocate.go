@@ -31,15 +31,15 @@ func (e Entry) Location() Location {
 // EntryPrefix returns the key prefix of all drives' entries.
 func EntryPrefix() []byte { return slices.Clone(entryKeys) }
 
-// DecodeEntry reads a record under EntryPrefix. moved reports whether the entry has ever changed folders.
-func DecodeEntry(key, value []byte) (e Entry, moved bool, err error) {
+// DecodeEntry reads a record under EntryPrefix.
+func DecodeEntry(key, value []byte) (Entry, error) {
 	drive, rest, _ := bytes.Cut(bytes.TrimPrefix(key, entryKeys), []byte{0})
 	parent, _, _ := bytes.Cut(rest, []byte{0})
 	var r record
 	if err := replication.Unmarshal(value, &r); err != nil {
-		return Entry{}, false, fmt.Errorf("decode entry %q: %w", key, err)
+		return Entry{}, fmt.Errorf("decode entry %q: %w", key, err)
 	}
-	return r.entry(authz.AccountID(drive), authz.FileID(parent)), r.Moved, nil
+	return r.entry(authz.AccountID(drive), authz.FileID(parent)), nil
 }
 
 // Relocate moves one entry to a location in any drive, under the first free name there. It
@@ -61,7 +61,6 @@ func Relocate(tx authz.ReadWriter, id authz.FileID, to Location, actor Actor) (E
 	if changesParent && leavesLiveTree { // the old drive's change feed shows this as a deletion
 		appendChange(tx, old, Gone, actor, nil)
 	}
-	rec.Moved = rec.Moved || changesParent || changesDrive
 	before := prevState{Parent: loc.Parent, Name: rec.Name, Version: rec.Version}
 	if changesDrive {
 		before = prevState{}
@@ -88,7 +87,7 @@ func writeAt(tx authz.ReadWriter, rec record, to Location, actor Actor, before p
 // AllDeleted returns the entries that are directly in the trash of any drive. It reads every entry.
 func AllDeleted(tx authz.Reader) (deleted []Entry) {
 	for key, value := range tx.Scan(EntryPrefix(), replication.PrefixEnd(EntryPrefix())) {
-		if e, _, err := DecodeEntry(key, value); err == nil && e.Parent == Trash {
+		if e, err := DecodeEntry(key, value); err == nil && e.Parent == Trash {
 			deleted = append(deleted, e)
 		}
 	}

@@ -24,7 +24,6 @@ func AddToSnapshot(tx authz.ReadWriter, id authz.FileID, name string) error {
 	if err != nil {
 		return err
 	}
-	rec.Moved = true
 	if rec.Snapshots == nil {
 		rec.Snapshots = map[string][]byte{}
 	}

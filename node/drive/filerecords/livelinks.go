@@ -34,9 +34,8 @@ type saving struct {
 	by drivetree.Actor
 }
 
-// NewLink completes the entry for a file in the grants of a new message or share, and pins the links of other messages. mayBeOld
-// means that a node of release 0.5.0 can still save the file.
-func NewLink(tx authz.ReadWriter, granted authz.GrantFile, sent authz.SentMessage, mayBeOld bool) (authz.GrantFile, error) {
+// NewLink completes the entry for a file in the grants of a new message or share, and pins the links of other messages.
+func NewLink(tx authz.ReadWriter, granted authz.GrantFile, sent authz.SentMessage) (authz.GrantFile, error) {
 	f, err := loadFile(tx, granted.File)
 	if err != nil {
 		return granted, err
@@ -61,15 +60,13 @@ func NewLink(tx authz.ReadWriter, granted authz.GrantFile, sent authz.SentMessag
 		granted.Mode = authz.Pinned
 		return granted, err
 	}
-	if !mayBeOld {
-		granted.LiveSince = f.Newest
-	}
+	granted.LiveSince = f.Newest
 	save(tx, fileKey(file.ID), f)
 	return granted, err
 }
 
 // UpdateLink lets a link serve the newest version of its file. It stays pinned, unless it is live or live is set.
-func UpdateLink(tx authz.ReadWriter, link authz.GrantID, id authz.FileID, live, mayBeOld bool) error {
+func UpdateLink(tx authz.ReadWriter, link authz.GrantID, id authz.FileID, live bool) error {
 	f, err := loadFile(tx, id)
 	if err != nil {
 		return err
@@ -89,10 +86,9 @@ func UpdateLink(tx authz.ReadWriter, link authz.GrantID, id authz.FileID, live, 
 			return nil
 		}
 		granted.Mode, granted.Newest = authz.Following, true
-		granted.Kept, granted.Moves, granted.LiveSince = nil, 0, 0
-		if !mayBeOld {
-			granted.LiveSince = f.Newest
-		}
+		granted.Kept = nil
+		granted.Moves = 0
+		granted.LiveSince = f.Newest
 		save(tx, fileKey(id), f)
 		granted.Editors, err = otherEditors(tx, f.file(id), g.Account)
 		return err

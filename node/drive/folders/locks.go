@@ -68,7 +68,7 @@ func (tx *Tx) findLockable(file string) (drivetree.Entry, error) {
 // Lock makes a file read-only for everyone but the caller. Repeating it changes nothing.
 func (f *Folders) Lock(ctx context.Context, caller authtypes.Caller, file string, r api.LockRequest) (result api.FileLock, err error) {
 	lock, err := lockOf(caller, r)
-	if err := cmp.Or(err, f.Cluster.RequireFormat(replication.Format060, "lock a file")); err != nil {
+	if err != nil {
 		return result, err
 	}
 	err = f.Update(ctx, caller, func(tx *Tx) error {
@@ -138,9 +138,6 @@ func (f *Folders) Unlock(ctx context.Context, caller authtypes.Caller, file stri
 
 // ReportLockConflict tells a lock's holder that the caller has saved the file, and keeps that save as a conflict copy.
 func (f *Folders) ReportLockConflict(ctx context.Context, caller authtypes.Caller, file string) error {
-	if err := f.Cluster.RequireFormat(replication.Format060, "report a conflict"); err != nil {
-		return err
-	}
 	return f.Update(ctx, caller, func(tx *Tx) error {
 		e, err := tx.findLockable(file)
 		if locks := drivetree.FileLocks(tx, e.Resource(), tx.Now); err == nil && len(locks) > 0 {
@@ -158,9 +155,6 @@ func (tx *Tx) tellHolder(holder authz.AccountID, file authz.FileID, topic string
 
 // RenewLease keeps the automatic locks of the caller's device. It costs a ledger change only every few minutes.
 func (f *Folders) RenewLease(ctx context.Context, caller authtypes.Caller) (lease api.Lease, err error) {
-	if err := f.Cluster.RequireFormat(replication.Format060, "lock a file"); err != nil {
-		return lease, err
-	}
 	now := f.Cluster.Now()
 	err = drivetx.Update(ctx, f.Cluster, caller, func(tx *replication.Tx) error {
 		lease.ID = drivetree.RenewLease(tx, caller.LogIn, now)

@@ -26,10 +26,6 @@ import (
 
 // transfer moves an entry into a folder of another drive. The caller has checked the user's rights. id must be unused.
 func (tx *Tx) transfer(e drivetree.Entry, to drivetree.Resource, name string, id authz.FileID) (drivetree.Entry, error) {
-	// An older node would show the versions that a transfer hides, and list a folder before its entries have arrived.
-	if err := tx.folders.Cluster.RequireFormat(replication.Format060, "move into or out of a shared folder"); err != nil {
-		return e, err
-	}
 	if err := checkNoClosedWithin(tx.Tx, e); err != nil {
 		return e, err
 	}

@@ -39,9 +39,6 @@ func (a Admin) Undelete(ctx context.Context, r api.UndeleteRequest) (result api.
 	if r.Since.IsZero() || r.Since.After(r.Until) {
 		return result, errfield.Add(errkind.Invalidf("the period needs a start that is before its end"), "since")
 	}
-	if err := a.Cluster.RequireFormat(replication.Format060, "restore a user's deletions"); err != nil {
-		return result, err
-	}
 	user, err := a.Account(ctx, r.Account)
 	if err := cmp.Or(err, a.Cluster.CatchUp(ctx)); err != nil {
 		return result, records.WithHint(err)

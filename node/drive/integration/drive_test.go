@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/restore"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -273,7 +274,7 @@ func TestChangeFeedResetsAfterRestore(t *testing.T) {
 	if _, err := n.Backup(ctx, backup.Options{FS: fs, Dir: "/backup"}); err != nil {
 		t.Fatal(err)
 	}
-	keys := must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(ctx))
+	keys := must.Value[api.KeysResponse](t)(apitest.BackupKeys(ctx, n.Admin()))
 	if lastBackupTime := must.Value[api.Status](t)(n.Admin().Status(ctx)).Backup; time.Since(lastBackupTime).Abs() > time.Hour {
 		t.Errorf("the status reports the last backup at %s", lastBackupTime)
 	}

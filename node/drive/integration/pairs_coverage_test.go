@@ -32,7 +32,7 @@ var notInPairs = map[string]string{
 		TestMailbox, RotatePassword, RemoveMailbox, SlimStatus, CancelSlim, DomainSlimming, MailStats, ChangeMailRules, ExplainMail,
 		ChangeOutbox, MailArchive, DLP, TestScanners, Original, Chats, AddChat, RemoveChat, Files, DriveFiles, Receipt, AllShared,
 		SharedQuota, Links, ChangeSettings, AddPartner, TestPartner, RemovePartner, Backup, Backups, StartBackup, NewKeysFile,
-		KeysFileStored, BackupKeys, ForgetBackup, GiveUpGenerations, RestoreTested, ListClosed, AuditHeads, AuditVerify, AuditErase,
+		KeysFileStored, ForgetBackup, GiveUpGenerations, RestoreTested, ListClosed, AuditHeads, AuditVerify, AuditErase,
 		Retention, Holds, Export, ImportDirectory, ImportRecords`,
 
 	"it runs the transactions of an operation in the table": `

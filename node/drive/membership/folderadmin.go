@@ -50,9 +50,6 @@ func (a Admin) SharedQuota(ctx context.Context, r api.SharedQuotaRequest) error 
 
 // ChangeFolders changes one folder after another. Repeating it after an error completes it.
 func (a Admin) ChangeFolders(ctx context.Context, r api.FoldersChange) (result api.FoldersChanged, err error) {
-	if err := a.Cluster.RequireFormat(replication.Format060, "change shared folders in the console"); err != nil {
-		return result, err
-	}
 	change, notice, err := a.planFoldersChange(ctx, r)
 	if err != nil {
 		return result, err

@@ -145,10 +145,6 @@ func (s *Members) findShareable(v driveview.View, id authz.FileID) (driveview.En
 			err := errkind.Errorf(errkind.Blocked, "the shared folder %q is inside %q, and is not yours to move into it", inner.Name, folder.Name)
 			return folder, errhint.Add(err, "move it out first")
 		}
-		// An older node would charge the outer folder for the inner one's files.
-		if err := s.Cluster.RequireFormat(replication.Format060, "share a folder that contains a shared folder"); err != nil {
-			return folder, err
-		}
 	}
 	return folder, nil
 }

@@ -43,11 +43,6 @@ func (s *Members) ShareFolder(
 		return result, err
 	}
 	forbids := r.ForbidOutsideLinks != nil && *r.ForbidOutsideLinks
-	if forbids {
-		if err := s.Cluster.RequireFormat(replication.Format060, "forbid links for outsiders"); err != nil {
-			return result, err
-		}
-	}
 	if r.Folder != "" {
 		return s.convertToShared(ctx, caller, r, members)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -159,7 +160,7 @@ func (f *RestoreFixture) RestoreWith(o restore.Options) *Node {
 	o.From = "/backup"
 	o.At = backupformat.Selector{Number: f.Generation}
 	if o.Keys == nil {
-		o.Keys = must.Value[api.KeysResponse](f.T)(f.Node.Admin().BackupKeys(f.T.Context())).Keys
+		o.Keys = must.Value[api.KeysResponse](f.T)(apitest.BackupKeys(f.T.Context(), f.Node.Admin())).Keys
 	}
 	c := f.Config()
 	if _, err := node.Restore(f.T.Context(), c, o); err != nil {

@@ -27,7 +27,7 @@ type task struct {
 
 // appendTask adds the task for an entry's record, if it needs one.
 func (l *lane) appendTask(tasks []task, tx *replication.Tx, c change, record []byte) []task {
-	e, _, err := drivetree.DecodeEntry(c.key, record)
+	e, err := drivetree.DecodeEntry(c.key, record)
 	t := task{change: c, document: KeyOf(e)}
 	if err == nil && !l.needs(t.document) {
 		return tasks

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -126,7 +127,7 @@ func TestBackupsPageSaysHowCurrentTheBackupIs(t *testing.T) {
 	n := nodetest.InitAndStart(t, c)
 	tab := nodetest.NewTab(t, n).LogInAsAdmin("root@example.org")
 	wantNotShown(t, reloadUntil(t, tab, backupsPage, "Succeeded"), current)
-	must.Value[api.KeysResponse](t)(n.Admin().BackupKeys(t.Context()))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), n.Admin()))
 	reloadUntil(t, tab, backupsPage, current)
 
 	must.OK(t, c.TestHooks.FS.Rename("/backup", "/unmounted"))

@@ -187,8 +187,6 @@ func folderMessage(lang i18n.Lang, err error) string {
 	switch {
 	case errors.Is(err, operator.ErrNoAccount):
 		return lang.T("console.links.no_owner")
-	case errors.Is(err, api.ErrUpgradePending):
-		return lang.T("settings.error.upgrade")
 	case errfield.Of(err) == "since":
 		return lang.T("console.undelete.bad_period")
 	}

@@ -212,6 +212,5 @@ func groupMessage(lang i18n.Lang, err error) string {
 		{drivetree.ErrNoGroup, i18n.Key("settings.error.group")},
 		{drivetree.ErrDirectoryGroup, i18n.Key("console.groups.read_only")},
 		{membership.ErrGroupExists, i18n.Key("console.groups.error.exists")},
-		{api.ErrUpgradePending, i18n.Key("settings.error.upgrade")},
 	})
 }

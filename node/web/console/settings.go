@@ -93,8 +93,6 @@ func changeSettings(r *request, change api.SettingsChange) error {
 		return invalid("default", r.T("settings.error.expiry"))
 	case errors.Is(err, drivetree.ErrNoGroup):
 		return invalid("group", r.T("settings.error.group"))
-	case errors.Is(err, api.ErrUpgradePending):
-		return translatedError(r.T("settings.error.upgrade"))
 	}
 	return errfield.Rename(err, "display_name", "name")
 }

@@ -323,7 +323,6 @@ var errorMessages = []struct {
 	{authz.ErrWrongCode, "second_factor.error.wrong"},
 	{authz.ErrCodeUsed, "second_factor.error.used"},
 	{errCodesUnavailable, "second_factor.error.unavailable"},
-	{errUpgradePending, "second_factor.error.upgrade"},
 	{errOldPassword, "account.error.wrong_password"},
 	{authz.ErrBadCredentials, "login.error.bad_credentials"},
 	{errLongPassword, "account.error.password_too_long"},

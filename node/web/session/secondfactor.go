@@ -28,7 +28,6 @@ const (
 
 var (
 	errCodesUnavailable = errors.New("the secret of the second factor cannot be read")
-	errUpgradePending   = errors.New("a second factor cannot be set up during an upgrade")
 )
 
 // A secondStep is a login that has passed its first factor. The browser carries it sealed, in a form.
@@ -244,9 +243,6 @@ func (pages *Pages) beginSecondFactor(w http.ResponseWriter, r *http.Request) {
 		step.Factors, err = factorsOf(tx, caller.Account)
 		return err
 	})
-	if err == nil && pages.auth.config.SecondFactors.CheckAvailable() != nil {
-		err = errUpgradePending
-	}
 	if err != nil {
 		pages.accountError(w, r, caller, err)
 		return

@@ -26,8 +26,6 @@ type SecondFactors interface {
 	// Seal encrypts a secret for the ledger, and binds it to the ID of its authz.SecondFactor.
 	Seal(factorID, secret string) (authz.Sealed, error)
 	Open(factorID string, sealed authz.Sealed) (secret string, err error)
-	// CheckAvailable fails while a node would ignore a second factor.
-	CheckAvailable() error
 }
 
 // totpStep returns the time step at which a code is valid, or 0. It allows for a clock that is off by one step.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
+	"github.com/valise-mail/valise/internal/base/release"
 	"github.com/valise-mail/valise/internal/format/httpdigest"
 	"github.com/valise-mail/valise/internal/netio/authwatch"
 	"github.com/valise-mail/valise/internal/types/authtypes"
@@ -66,7 +67,14 @@ func Mount(app web.App, services Services, roles RoleService, explain func(error
 		attachments:  folders.Attachments{Folders: services.Folders},
 		openVersion:  services.Folders.Version,
 	}
-	app.Mux.Handle("/api/", s.newMux())
+	app.Mux.Handle("/api/", stateRelease(s.newMux()))
+}
+
+func stateRelease(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(api.ReleaseHeader, release.Version)
+		next.ServeHTTP(w, r)
+	})
 }
 
 func (s *userServer) newMux() http.Handler {

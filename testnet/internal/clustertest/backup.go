@@ -10,6 +10,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/backup/backupformat"
 	"github.com/valise-mail/valise/node/backup/restore"
@@ -32,7 +33,7 @@ func Backup(t *testing.T, ctx context.Context, cluster *testnet.Cluster, i int, 
 // BackupKeys returns the organisation's keys, after a round trip through the encrypted key file.
 func BackupKeys(t *testing.T, ctx context.Context, cluster *testnet.Cluster) []byte {
 	t.Helper()
-	response, err := cluster.Node(0).Admin().BackupKeys(ctx)
+	response, err := apitest.BackupKeys(ctx, cluster.Node(0).Admin())
 	if err != nil {
 		t.Fatal(err)
 	}

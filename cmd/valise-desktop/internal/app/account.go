@@ -44,9 +44,6 @@ func (a *App) BeginLogin(ctx context.Context, address string) (page string, err 
 	if err != nil {
 		return "", err
 	}
-	if err := foldersync.NewClient(site.Issuer, "").CheckRelease(ctx); err != nil {
-		return "", explain(err, causeKeys[foldersync.ServerTooOld])
-	}
 	returnURL, _ := url.Parse(a.PageURL)
 	returnURL.Path = "/" // the server must not learn the secret
 	login := site.BeginLogin(returnURL.String(), a.Host)

@@ -1,11 +1,6 @@
 package cli
 
 import (
-	"cmp"
-	"context"
-	"net/http"
-	"slices"
-
 	"github.com/valise-mail/valise/cmd/valise/internal/progress"
 	"github.com/valise-mail/valise/internal/client/credentials"
 	"github.com/valise-mail/valise/internal/client/driveapi"
@@ -25,17 +20,4 @@ func DriveClient() (*driveapi.Client, error) {
 		return nil, err
 	}
 	return foldersync.NewClient(login.Site, login.Secret), nil
-}
-
-// blameOldServer replaces the error of a user's command if the server has rejected a request because it is too old.
-func (c *Call) blameOldServer(ctx context.Context, err error) error {
-	unknownRequest := []int{http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed}
-	if c.Dir != "" || !slices.Contains(unknownRequest, driveapi.Status(err)) {
-		return err
-	}
-	client, loginErr := DriveClient()
-	if loginErr != nil {
-		return err
-	}
-	return cmp.Or(client.CheckRelease(ctx), err)
 }

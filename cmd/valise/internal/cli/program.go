@@ -76,7 +76,7 @@ func (p *Program) Run(ctx context.Context, args []string, stdin io.Reader, stdou
 	if cmd.OpensNode || cmd.CreatesNode {
 		err = cmp.Or(err, nodedir.GiveToOwner(c.Dir, started))
 	}
-	return c.report(c.blameOldServer(ctx, err))
+	return c.report(err)
 }
 
 // find returns the command with the longest name that args begin with, and the arguments after that name.

@@ -62,10 +62,6 @@ valise link --share-to team --note "Final draft" drive:Projects/plan.pdf`,
 			return err
 		}
 
-		// A server of release 0.5.0 would not restrict the link by itself.
-		if len(c.opt.terms.To) > 0 && !c.opt.terms.Open {
-			c.opt.terms.Verification = true
-		}
 		request := struct {
 			api.Terms
 			ShareTo string `json:"share_to,omitempty"`

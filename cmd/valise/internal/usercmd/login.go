@@ -7,7 +7,6 @@ import (
 
 	"github.com/valise-mail/valise/internal/base/errhint"
 	"github.com/valise-mail/valise/internal/client/credentials"
-	"github.com/valise-mail/valise/internal/client/foldersync"
 )
 
 var loginCommand = command{
@@ -46,9 +45,6 @@ valise login --no-browser https://drive.example.org`,
 		}
 		site, err := credentials.Discover(ctx, server)
 		if err != nil {
-			return err
-		}
-		if err := foldersync.NewClient(site.Issuer, "").CheckRelease(ctx); err != nil {
 			return err
 		}
 

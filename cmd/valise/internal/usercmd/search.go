@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
-	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/format/units"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
@@ -86,9 +85,6 @@ valise search --with partner@example.net quote`,
 			return err
 		}
 
-		if r.Content && found.Coverage == nil {
-			return driveapi.ErrServerTooOld
-		}
 		if c.JSON {
 			return c.PrintJSON(found)
 		}

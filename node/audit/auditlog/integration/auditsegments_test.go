@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/atomicfile"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/audit/auditchain"
 	"github.com/valise-mail/valise/node/audit/auditlog"
@@ -126,7 +127,7 @@ func TestAdminActionsAreAuditedAtomically(t *testing.T) {
 			return err
 		}},
 		{adminlog.KeysExported, func() error {
-			_, err := adminAPI.BackupKeys(ctx)
+			_, err := apitest.BackupKeys(ctx, adminAPI)
 			return err
 		}},
 		{adminlog.BackupCreated, func() error {
@@ -281,7 +282,7 @@ func TestRestoreKeepsAuditLog(t *testing.T) {
 	if _, err := n.Backup(t.Context(), backup.Options{FS: fs, Dir: "/backup"}); err != nil {
 		t.Fatal(err)
 	}
-	keys, err := n.Admin().BackupKeys(t.Context())
+	keys, err := apitest.BackupKeys(t.Context(), n.Admin())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/slim/archive"
 	"github.com/valise-mail/valise/node/slim/imapslim"
@@ -105,6 +106,6 @@ func TestOnlyALaterBackupIsASecondCopy(t *testing.T) {
 	nodetest.WantEqual(t, "warnings with an earlier backup", warnings(), 1)
 	f.Backup()
 	nodetest.WantEqual(t, "warnings without its keys", warnings(), 1)
-	must.Value[api.KeysResponse](t)(f.Node.Admin().BackupKeys(t.Context()))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(t.Context(), f.Node.Admin()))
 	nodetest.WantEqual(t, "warnings with a later backup", warnings(), 0)
 }

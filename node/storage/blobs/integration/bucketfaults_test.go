@@ -13,6 +13,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/internal/testutil/s3test"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 )
@@ -66,7 +67,7 @@ func TestSingleNodeWithBucketFaults(t *testing.T) {
 		must.OK(t, client.Delete(ctx, object.Key))
 	}
 	admin := n.Admin()
-	keys, err := admin.BackupKeys(ctx)
+	keys, err := apitest.BackupKeys(ctx, admin)
 	must.OK(t, err)
 	done, err := admin.RestoreFile(ctx, api.RestoreFileRequest{Dir: target, Keys: keys.Keys, Damaged: true}, nil)
 	if err != nil || !strings.Contains(strings.Join(done.Repaired, "\n"), "plan") {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/api/apitest"
 	"github.com/valise-mail/valise/node/backup"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/clustertest"
@@ -116,7 +117,7 @@ func TestScreenshotsOfConsole(t *testing.T) {
 	operations := u.cluster.Node(0).Admin()
 	_, err := u.cluster.Node(0).Backup(u.ctx, backup.Options{FS: vfs.NewMem(), Dir: "/backup"})
 	must.OK(t, err)
-	must.Value[api.KeysResponse](t)(operations.BackupKeys(u.ctx))
+	must.Value[api.KeysResponse](t)(apitest.BackupKeys(u.ctx, operations))
 	must.OK(t, operations.RestoreTested(u.ctx))
 
 	u.logIn(pageAddress)

@@ -2,9 +2,11 @@ package sync
 
 import (
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/valise-mail/valise/internal/base/release"
+	"github.com/valise-mail/valise/node/api"
 )
 
 func TestSyncWaitsForTheUpgradeOfAnOldServer(t *testing.T) {
@@ -15,10 +17,17 @@ func TestSyncWaitsForTheUpgradeOfAnOldServer(t *testing.T) {
 			client.whileStopped(func() {
 				client.sh("echo 3 >a")
 				client.Intercept(func(r *http.Request, pass func() (*http.Response, error)) (*http.Response, error) {
-					if !upgraded.Load() && strings.HasSuffix(r.URL.Path, "/replace") { // a route of release 0.5.0
-						r.URL.Path += "-unknown"
+					resp, err := pass()
+					if err != nil {
+						return nil, err
 					}
-					return pass()
+					if stated := resp.Header.Get(api.ReleaseHeader); stated != release.Version {
+						t.Errorf("the server states the release %q", stated)
+					}
+					if !upgraded.Load() {
+						resp.Header.Set(api.ReleaseHeader, "0.5.0")
+					}
+					return resp, nil
 				})
 			})
 			client.waitForMessage("the server needs an upgrade")
