@@ -1,7 +1,6 @@
 package accounts
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -148,7 +147,10 @@ func (a Admin) addAccountWith(
 				}
 			}
 		}
-		if err := cmp.Or(authz.AddMailbox(tx, mailbox), provisioning.MarkAdded(tx, account.ID)); err != nil {
+		if err := authz.AddMailbox(tx, mailbox); err != nil {
+			return err
+		}
+		if err := provisioning.MarkAdded(tx, account.ID); err != nil {
 			return err
 		}
 
@@ -198,7 +200,10 @@ func (a Admin) beforeReassign(ctx context.Context, address authz.Address, check 
 	err := paging.UpdateUntilDone(ctx, a.Update, func(tx *replication.Tx) (more bool, err error) {
 		var done bool
 		predecessor, done, err = a.revokePredecessorLogins(tx, address)
-		return !done, cmp.Or(err, check(tx, address))
+		if err != nil {
+			return !done, err
+		}
+		return !done, check(tx, address)
 	})
 	if err != nil {
 		return records.WithHint(err)

@@ -1,7 +1,6 @@
 package accounts
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +35,10 @@ func ReleaseAddress(ctx context.Context, a Admin, holder authz.AccountID, addres
 	event := a.NewEvent(adminlog.MailboxChanged).Of(holder).WithDetail("reassigned to a new user")
 	err := a.Update(ctx, func(tx *replication.Tx) error {
 		box, err := authz.MailboxOf(tx, holder, address)
-		if err := cmp.Or(err, check(tx, address)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := check(tx, address); err != nil {
 			return err
 		}
 		if err := moveAliases(tx, box, address); err != nil {

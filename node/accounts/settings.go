@@ -100,7 +100,10 @@ func (a Admin) ChangeSettings(ctx context.Context, change api.SettingsChange) (s
 			adminlog.Record(tx, brandingEvent.WithDetail("logo: %t, colour: %s, name: %s",
 				s.HasLogo, cmp.Or(s.AccentColour, "default"), cmp.Or(s.DisplayName, "default")))
 		}
-		return cmp.Or(err, precondition.Check(ctx, stored, s))
+		if err != nil {
+			return err
+		}
+		return precondition.Check(ctx, stored, s)
 	})
 	return s, records.WithHint(err)
 }

@@ -39,7 +39,10 @@ func updateAddress(tx *replication.Tx, id authz.AccountID, u *provisioning.User,
 	}
 	u.Address = address
 
-	if err := cmp.Or(detachAlias(tx, "", id, address, now), reclaimAddresses(tx, id, address)); err != nil {
+	if err := detachAlias(tx, "", id, address, now); err != nil {
+		return err
+	}
+	if err := reclaimAddresses(tx, id, address); err != nil {
 		return err
 	}
 	err = makePrimary(tx, "", id, address, now)

@@ -3,7 +3,6 @@
 package directory
 
 import (
-	"cmp"
 	"context"
 	"net/url"
 	"strings"
@@ -62,7 +61,12 @@ func (s Service) Authenticate(ctx context.Context, token string) (Provisioner, e
 		return Provisioner{}, err
 	}
 	check := func(tx authz.Reader) error { return authz.CheckSCIMToken(tx, authz.ParseSecret(token)) }
-	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error { return cmp.Or(links.CheckRestoreFinished(tx), check(tx)) })
+	err := s.Cluster.Ledger.View(func(tx *replication.Tx) error {
+		if err := links.CheckRestoreFinished(tx); err != nil {
+			return err
+		}
+		return check(tx)
+	})
 	if err != nil {
 		return Provisioner{}, err
 	}

@@ -67,7 +67,10 @@ func ImportFileFor(
 	ctx context.Context, a Admin, r api.ImportFileRequest, timeout time.Duration,
 ) (api.ImportPlan, error) {
 	list, err := accountcsv.Read(bytes.NewReader(r.File), r.Encoding)
-	if err := cmp.Or(err, list.CheckNotEmpty()); err != nil {
+	if err != nil {
+		return api.ImportPlan{}, errfield.Add(errkind.Invalidf("%w", err), "file")
+	}
+	if err := list.CheckNotEmpty(); err != nil {
 		return api.ImportPlan{}, errfield.Add(errkind.Invalidf("%w", err), "file")
 	}
 	plan, err := a.planImport(ctx, list.Accounts)
@@ -105,7 +108,10 @@ func (a Admin) planImport(ctx context.Context, lines []api.ImportAccount) (impor
 			if base, tagged := imported.address.Tagged(); tagged && !imported.exists && lineOf[base] > 0 {
 				err = errkind.Invalidf("%s is an alias of %s on line %d", imported.address, base, lineOf[base])
 			}
-			if err := cmp.Or(err, a.checkGroups(tx, line.Groups, validGroups)); err != nil {
+			if err == nil {
+				err = a.checkGroups(tx, line.Groups, validGroups)
+			}
+			if err != nil {
 				plan.result.Errors = append(plan.result.Errors, api.ImportError{Line: line.Line, Message: err.Error()})
 				continue
 			}
@@ -182,7 +188,10 @@ func (a Admin) planAccount(tx authz.Reader, line api.ImportAccount) (importedAcc
 	address, addressErr := authz.ParseTypedAddress(line.Address)
 	roles, rolesErr := authz.ParseAdminRoles(cmp.Or(line.Role, "none"))
 	quota, quotaErr := blobs.ParseQuota(cmp.Or(line.Quota, "default"))
-	if err := cmp.Or(addressErr, rolesErr, quotaErr, checkAttributes(line.Name)); err != nil {
+	if err := cmp.Or(addressErr, rolesErr, quotaErr); err != nil {
+		return importedAccount{}, err
+	}
+	if err := checkAttributes(line.Name); err != nil {
 		return importedAccount{}, err
 	}
 

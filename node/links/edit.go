@@ -1,7 +1,6 @@
 package links
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -282,11 +281,20 @@ func (e linkEdit) check(tx *replication.Tx, g *authz.Grant, s authz.LinkSettings
 	if err != nil {
 		return err
 	}
-	return cmp.Or(CheckSharingPolicyKnown(tx), checkGrantPolicy(policy, g, s, e.now), checkWithinSource(tx, g, s))
+	if err := CheckSharingPolicyKnown(tx); err != nil {
+		return err
+	}
+	if err := checkGrantPolicy(policy, g, s, e.now); err != nil {
+		return err
+	}
+	return checkWithinSource(tx, g, s)
 }
 
 func checkGrantPolicy(p api.LinkPolicy, g *authz.Grant, s authz.LinkSettings, now time.Time) error {
-	return cmp.Or(checkExpiryPolicy(p, s.Expires, now), checkProtectionPolicy(p, len(g.Recipients) > 0, s.Password != ""))
+	if err := checkExpiryPolicy(p, s.Expires, now); err != nil {
+		return err
+	}
+	return checkProtectionPolicy(p, len(g.Recipients) > 0, s.Password != "")
 }
 
 // lostSentVersion reports whether a link would offer a version that no longer exists. Expired links do not protect theirs.

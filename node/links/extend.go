@@ -1,7 +1,6 @@
 package links
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -31,7 +30,13 @@ func (a Admin) Extend(
 			return errhint.Add(errkind.Errorf(errkind.Blocked, "the link is closed since a restore"), `"valise reopen" reopens it`)
 		}
 		settings := edit.Apply(g.LinkSettings)
-		if err := cmp.Or(checkEditable(tx, &g), edit.check(tx, &g, settings), inTransaction(tx, &g)); err != nil {
+		if err := checkEditable(tx, &g); err != nil {
+			return err
+		}
+		if err := edit.check(tx, &g, settings); err != nil {
+			return err
+		}
+		if err := inTransaction(tx, &g); err != nil {
 			return err
 		}
 		adminlog.Record(tx, event.OfGrant(g).WithDetail("%s", linksettings.Describe(g.LinkSettings, settings)))

@@ -64,7 +64,10 @@ func (t *Terms) applyPolicy(p api.LinkPolicy, now time.Time) error {
 	if len(t.To) > 0 && !t.Reshare && (p.RequireVerification || p.RequireEither && !hasPassword) {
 		t.Verification = true
 	}
-	return cmp.Or(checkExpiryPolicy(p, t.Expires, now), checkProtectionPolicy(p, t.Verification, hasPassword))
+	if err := checkExpiryPolicy(p, t.Expires, now); err != nil {
+		return err
+	}
+	return checkProtectionPolicy(p, t.Verification, hasPassword)
 }
 
 // MailNeedsVerification reports whether applyPolicy adds email verification to the links of outgoing mail.

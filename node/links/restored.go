@@ -1,7 +1,6 @@
 package links
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -97,7 +96,10 @@ func CheckRestoreFinished(tx *replication.Tx) error {
 	if err == nil && r.AwaitsJournal() {
 		return authtypes.ErrRestoring
 	}
-	return cmp.Or(err, closure.CheckPolicy(tx, schema.LoginPolicy, authtypes.ErrRestoring))
+	if err != nil {
+		return err
+	}
+	return closure.CheckPolicy(tx, schema.LoginPolicy, authtypes.ErrRestoring)
 }
 
 // Origin returns when the ledger was created from a backup, or zero. A rollback does not change it.

@@ -1,7 +1,6 @@
 package links
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -129,10 +128,11 @@ func (a OrgAdmin) findLink(ctx context.Context, text string) (found api.FoundLin
 
 func (a OrgAdmin) parseSearch(ctx context.Context, r api.LinkSearch) (q linkindex.Query, err error) {
 	q = linkindex.Query{Protection: r.Protection, State: r.State, Now: a.Cluster.Now()}
-	err = cmp.Or(
-		checkChoice("state", r.State, api.LinksActive, api.LinksExpired, api.LinksRevoked),
-		checkChoice("protection", r.Protection, api.LinksUnprotected, api.LinksWithPassword,
-			api.LinksWithVerification, api.LinksWithoutExpiry))
+	err = checkChoice("state", r.State, api.LinksActive, api.LinksExpired, api.LinksRevoked)
+	if err == nil {
+		err = checkChoice("protection", r.Protection, api.LinksUnprotected, api.LinksWithPassword,
+			api.LinksWithVerification, api.LinksWithoutExpiry)
+	}
 	if err != nil {
 		return q, err
 	}

@@ -1,7 +1,6 @@
 package links
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -41,7 +40,10 @@ func (a OrgAdmin) UnlockLink(ctx context.Context, r api.UnlockRequest) error {
 		}
 		settings := g.LinkSettings
 		settings.Password = hash
-		if err := cmp.Or(checkEditable(tx, &g), edit.check(tx, &g, settings)); err != nil {
+		if err := checkEditable(tx, &g); err != nil {
+			return fmt.Errorf("unlock the link for %s: %w", g.Sender, err)
+		}
+		if err := edit.check(tx, &g, settings); err != nil {
 			return fmt.Errorf("unlock the link for %s: %w", g.Sender, err)
 		}
 		adminlog.Record(tx, event.OfGrant(g).WithDetail("unlocked, %s", linksettings.Describe(g.LinkSettings, settings)))

@@ -220,7 +220,10 @@ func (m *Mailboxes) putMailbox(
 		box.Unknown = existing.Unknown // fields written by a newer version
 		stored, storedErr := mailboxStatus(tx, existing)
 		replacement, replacementErr := mailboxStatus(tx, box)
-		if err := cmp.Or(storedErr, replacementErr, precondition.Check(ctx, stored, replacement)); err != nil {
+		if err := cmp.Or(storedErr, replacementErr); err != nil {
+			return err
+		}
+		if err := precondition.Check(ctx, stored, replacement); err != nil {
 			return err
 		}
 		return authz.ReplaceMailbox(tx, box)

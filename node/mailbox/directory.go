@@ -1,7 +1,6 @@
 package mailbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,7 +71,10 @@ func (d Directory) Authenticate(ctx context.Context, login mailgw.Login) (mailgw
 func (d Directory) checkRestoreFinished() error {
 	err := d.Mailboxes.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		deferred := errkind.Errorf(errkind.Unavailable, "mail is deferred")
-		return cmp.Or(d.Mailboxes.CheckRestoreFinished(tx), closure.CheckPolicy(tx, schema.SharingPolicy, deferred))
+		if err := d.Mailboxes.CheckRestoreFinished(tx); err != nil {
+			return err
+		}
+		return closure.CheckPolicy(tx, schema.SharingPolicy, deferred)
 	})
 	if err != nil {
 		return fmt.Errorf("%w: %v", errkind.ErrTryLater, err)
@@ -170,7 +172,10 @@ func (d Directory) Vouched(ctx context.Context, login, _ string) (mailgw.Sender,
 	if !d.Mailboxes.Cluster.HasSynced() {
 		return mailgw.Sender{}, fmt.Errorf("%w: no copy of the ledger yet", errkind.ErrTryLater)
 	}
-	if err := cmp.Or(d.checkRestoreFinished(), d.checkStaleness()); err != nil {
+	if err := d.checkRestoreFinished(); err != nil {
+		return mailgw.Sender{}, err
+	}
+	if err := d.checkStaleness(); err != nil {
 		return mailgw.Sender{}, err
 	}
 	address, err := authz.ParseAddress(login)

@@ -147,7 +147,10 @@ func MustKeepFile(tx *replication.Tx, file authz.FileID, now time.Time) (bool, e
 // mustKeepMessage reports whether the message under a blobs.MessageKey is retained, or its account is filerecords.Held.
 func mustKeepMessage(ledger *replication.DB, key []byte, now time.Time) (bool, error) {
 	return isHeld(ledger.View(func(tx *replication.Tx) error {
-		return cmp.Or(filerecords.CheckNotHeld(tx, blobs.SenderOf(key)), MailAt(tx, now).checkMessage(key, cid.Undef))
+		if err := filerecords.CheckNotHeld(tx, blobs.SenderOf(key)); err != nil {
+			return err
+		}
+		return MailAt(tx, now).checkMessage(key, cid.Undef)
 	}))
 }
 

@@ -62,7 +62,10 @@ func (j *job) acquire(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := cmp.Or(j.checkApproved(tx), j.takeLease(tx)); err != nil {
+		if err := j.checkApproved(tx); err != nil {
+			return err
+		}
+		if err := j.takeLease(tx); err != nil {
 			return err
 		}
 		if !j.request.DryRun || j.login.Identity != "" {

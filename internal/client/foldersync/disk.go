@@ -145,7 +145,10 @@ func (e *engine) move(from, to *localfs.Dir, target place, item *syncItem) error
 		if !e.rulesMissing { // the file may come back without the copies
 			e.moveRules(oldPath, newPath)
 		}
-		if err := cmp.Or(e.err, e.checkStaysIgnored(oldPath, newPath)); err != nil {
+		if e.err != nil {
+			return e.err
+		}
+		if err := e.checkStaysIgnored(oldPath, newPath); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@
 package timeline
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -95,7 +94,10 @@ type Writer interface {
 // Load reads the timeline. If its record is unreadable, nothing has any age, and Add returns the error.
 func Load(tx Reader) (tl Timeline) {
 	if data, ok := tx.Get(Key); ok {
-		tl.err = cmp.Or(cbor.Unmarshal(data, &tl.periods), cbor.Unmarshal(data, &tl.encoded))
+		tl.err = cbor.Unmarshal(data, &tl.periods)
+		if tl.err == nil {
+			tl.err = cbor.Unmarshal(data, &tl.encoded)
+		}
 	}
 	return tl
 }
@@ -103,13 +105,18 @@ func Load(tx Reader) (tl Timeline) {
 // Merge adds the periods in the record of another ledger, such as a later state of this one.
 func Merge(tx Writer, record []byte) error {
 	var periods []Period
-	err := cbor.Unmarshal(record, &periods)
+	if err := cbor.Unmarshal(record, &periods); err != nil {
+		return err
+	}
 	for _, p := range periods {
-		if p.Kind != Gap {
-			err = cmp.Or(err, Add(tx, p))
+		if p.Kind == Gap {
+			continue
+		}
+		if err := Add(tx, p); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // Add records a period, unless it is known. If there are too many, it drops the one with the smallest jump.

@@ -149,9 +149,14 @@ func (w *response) FlushError() (err error) {
 		err = w.start(nil)
 	}
 	if w.compressor != nil {
-		err = cmp.Or(err, w.compressor.Flush())
+		if err == nil {
+			err = w.compressor.Flush()
+		}
 	}
-	return cmp.Or(err, http.NewResponseController(w.ResponseWriter).Flush())
+	if err != nil {
+		return err
+	}
+	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
 // Unwrap supports http.ResponseController.

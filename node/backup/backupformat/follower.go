@@ -133,7 +133,13 @@ func (f *Follower) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(t.makeDir(changesDir), f.findCARs(base), f.src.Announce(ctx, base.Header)); err != nil {
+	if err := t.makeDir(changesDir); err != nil {
+		return err
+	}
+	if err := f.findCARs(base); err != nil {
+		return err
+	}
+	if err := f.src.Announce(ctx, base.Header); err != nil {
 		return err
 	}
 	f.base = base
@@ -215,7 +221,10 @@ func (f *Follower) isReplaced(file fileInfo) bool {
 // buildIndex includes the blocks in the CAR files of change sets that were never finished.
 func (f *Follower) buildIndex(base *Backup, leftOver []fileInfo) error {
 	w := f.w
-	if err := cmp.Or(w.index.clear(prefixBlock), w.target.removeUnfinishedChanges()); err != nil {
+	if err := w.index.clear(prefixBlock); err != nil {
+		return err
+	}
+	if err := w.target.removeUnfinishedChanges(); err != nil {
 		return err
 	}
 	base.changes.sets = f.chain.sets()
@@ -236,7 +245,10 @@ func (t *Target) removeUnfinishedChanges() error {
 	if !isFolder {
 		return nil
 	}
-	return cmp.Or(f.cleanUp(changesDir+"/", func(string) bool { return true }), f.cleanUp(blocksDir+"/", isUnfinishedFollowerCAR))
+	if err := f.cleanUp(changesDir+"/", func(string) bool { return true }); err != nil {
+		return err
+	}
+	return f.cleanUp(blocksDir+"/", isUnfinishedFollowerCAR)
 }
 
 func isUnfinishedFollowerCAR(name string) bool {
@@ -281,7 +293,10 @@ func (f *Follower) appendSnapshot(ctx context.Context) error {
 		next.cars[number] = w.carSizes[number]
 		return out.writeRecord(recCAR, encodeCARRecord(number, w.carSizes[number]))
 	}, func(loc location, id []byte) error { return out.writeRecord(recBlock, encodeBlockRecord(loc, id)) })
-	if err := cmp.Or(err, out.finish()); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := out.finish(); err != nil {
 		return err
 	}
 	next.file.size = out.size
@@ -303,7 +318,10 @@ func (f *Follower) writeEntries(out *stateWriter, s Snapshot, mustCompare bool) 
 	h.Salt = make([]byte, saltSize)
 	rand.Read(h.Salt)
 	raw, err := json.Marshal(h)
-	if err := cmp.Or(err, out.writeRecord(recHeader, raw)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := out.writeRecord(recHeader, raw); err != nil {
 		return nil, err
 	}
 
@@ -372,9 +390,13 @@ func (f *Follower) copyRoots(ctx context.Context) error {
 		err = w.target.visitState(f.base.Header.State, visitor{missing: func(c cid.Cid) {
 			_ = w.index.delete(cidKey(prefixMissing, c)) // otherwise the change set fails below
 		}})
-		return cmp.Or(err, w.index.eachCID(prefixMissing, func(cid.Cid) error { return fmt.Errorf("content %s: %w", root, ErrUnavailable) }))
+		if err != nil {
+			return err
+		}
+		return w.index.eachCID(prefixMissing, func(cid.Cid) error { return fmt.Errorf("content %s: %w", root, ErrUnavailable) })
 	})
-	return cmp.Or(err, w.finishCAR())
+	finishErr := w.finishCAR() // also after a failure, because the index already names the blocks in it
+	return cmp.Or(err, finishErr)
 }
 
 func (f *Follower) publish(next *changeSet, content io.Reader) error {

@@ -170,7 +170,10 @@ func (w *writer) writeSupplement(generation uint64, rawHeader []byte) error {
 	err = w.eachByCAR(
 		func(car uint64) error { return file.writeRecord(recCAR, encodeCARRecord(car, w.carSizes[car])) },
 		func(loc location, id []byte) error { return file.writeRecord(recBlock, encodeBlockRecord(loc, id)) })
-	if err := cmp.Or(err, file.finish()); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := file.finish(); err != nil {
 		return err
 	}
 	return file.f.publish()

@@ -154,11 +154,16 @@ func (e *Export) exportDrives(ctx context.Context, only authz.AccountID) error {
 		if err := e.exportDrive(ctx, dir); err != nil {
 			return err
 		}
-		err := cmp.Or(
-			e.exportAccountFile(ctx, dir, "scim.json", encodeSCIMUser),
-			e.exportAccountFile(ctx, dir, "attach-for.txt", encodeAttachList),
-			e.exportAccountFile(ctx, dir, "link-notes.json", e.encodeLinkNotes),
-			e.exportAccountFile(ctx, dir, "lost-links.json", encodeLostLinks))
+		err := e.exportAccountFile(ctx, dir, "scim.json", encodeSCIMUser)
+		if err == nil {
+			err = e.exportAccountFile(ctx, dir, "attach-for.txt", encodeAttachList)
+		}
+		if err == nil {
+			err = e.exportAccountFile(ctx, dir, "link-notes.json", e.encodeLinkNotes)
+		}
+		if err == nil {
+			err = e.exportAccountFile(ctx, dir, "lost-links.json", encodeLostLinks)
+		}
 		if err != nil {
 			return err
 		}

@@ -108,7 +108,8 @@ func (r reopener) reopenAll(ctx context.Context, chosen []item) (count int, fail
 			failure = fmt.Errorf("reopen %s %q: %w", it.Kind, it.Name, err)
 		}
 	}
-	return count, cmp.Or(failure, sweep(ctx, r.ledger, r.user() == ""))
+	sweepErr := sweep(ctx, r.ledger, r.user() == "") // the other items are open despite a failure
+	return count, cmp.Or(failure, sweepErr)
 }
 
 func (r reopener) reopen(tx *replication.Tx, it item) error {
@@ -197,10 +198,13 @@ func sweep(ctx context.Context, ledger *replication.DB, isThorough bool) error {
 		tx.Delete(gone[i])
 		return nil
 	})
-	return cmp.Or(cmp.Or(errs...), ledger.Update(ctx, func(tx *replication.Tx) error {
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	return ledger.Update(ctx, func(tx *replication.Tx) error {
 		for _, subject := range marked {
 			closure.Tidy(tx, subject)
 		}
 		return nil
-	}))
+	})
 }

@@ -90,7 +90,10 @@ func (s Service) openFor(ctx context.Context, id authz.AccountID) (conn *ldapcli
 		user, userErr := provisioning.LoadUser(tx, id)
 		entryID = strings.TrimPrefix(user.ExternalID, provisioning.LDAPPrefix)
 		c, err = loadConnection(tx)
-		return cmp.Or(err, userErr, checkRestoreFinished(tx))
+		if err := cmp.Or(err, userErr); err != nil {
+			return err
+		}
+		return checkRestoreFinished(tx)
 	})
 	if err != nil || c.isRejected(s.Cluster.Now()) {
 		return nil, "", cmp.Or(err, ldapclient.ErrServiceLogin)

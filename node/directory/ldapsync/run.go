@@ -57,7 +57,10 @@ func (s Service) checkDue(tx *replication.Tx) error {
 	if !c.server.IsConnected() || c.isRejected(now) || !hasPassed(syncInterval, c.state.Renewed, now) {
 		return cmp.Or(err, errNotDue)
 	}
-	return cmp.Or(err, checkRestoreFinished(tx))
+	if err != nil {
+		return err
+	}
+	return checkRestoreFinished(tx)
 }
 
 type runOptions struct {

@@ -3,7 +3,6 @@
 package ldapsync
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +91,10 @@ func checkRestoreFinished(tx *replication.Tx) error {
 	if err == nil && restored.AwaitsJournal() {
 		return errhint.Add(errkind.Invalidf("the directory is not used until the restore is complete"), `"valise check" shows the remaining step`)
 	}
-	return cmp.Or(err, links.CheckRestoreFinished(tx))
+	if err != nil {
+		return err
+	}
+	return links.CheckRestoreFinished(tx)
 }
 
 func passwordContext(server provisioning.LDAPServer) []byte {

@@ -30,7 +30,10 @@ func (s Service) Sync(ctx context.Context, r api.LDAPRequest, progress func(perc
 	var c connection
 	err = s.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		c, err = loadConnection(tx)
-		return cmp.Or(err, checkRestoreFinished(tx))
+		if err != nil {
+			return err
+		}
+		return checkRestoreFinished(tx)
 	})
 	if err != nil {
 		return status, err

@@ -55,7 +55,10 @@ func (a Admin) Settle(ctx context.Context, r api.LDAPSettlement, progress func(p
 		if err != nil || !c.server.IsConnected() {
 			return cmp.Or(err, errkind.Invalidf("no directory is connected"))
 		}
-		return cmp.Or(checkRestoreFinished(tx), s.choose(tx, r.Items))
+		if err := checkRestoreFinished(tx); err != nil {
+			return err
+		}
+		return s.choose(tx, r.Items)
 	})
 	if err != nil {
 		return status, err
@@ -158,7 +161,12 @@ func (s *settlement) chooseUndisputed(tx *replication.Tx, item string) error {
 func (s Service) settle(
 	ctx context.Context, server *provisioning.LDAPServer, decided *settlement, checkRun operator.SessionCheck,
 ) ([]*change, error) {
-	by := s.NewProvisioner("LDAP", func(tx authz.Reader) error { return cmp.Or(checkRun(tx), decided.by.Session.Check(tx)) })
+	by := s.NewProvisioner("LDAP", func(tx authz.Reader) error {
+		if err := checkRun(tx); err != nil {
+			return err
+		}
+		return decided.by.Session.Check(tx)
+	})
 	by.By = decided.by.By
 	replan, err := s.read(ctx, *server)
 	if err != nil {

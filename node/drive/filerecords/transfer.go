@@ -1,7 +1,6 @@
 package filerecords
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
@@ -220,7 +219,10 @@ func TransferSize(tx authz.Reader, top drivetree.Entry, to authz.AccountID) (byt
 		return nil
 	}
 	for e, err := range drivetree.Walk(tx, top.Drive, top.ID) {
-		if err := cmp.Or(err, add(e.Entry)); err != nil {
+		if err != nil {
+			return 0, err
+		}
+		if err := add(e.Entry); err != nil {
 			return 0, err
 		}
 	}

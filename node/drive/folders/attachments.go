@@ -225,7 +225,10 @@ func (f *Folders) addVersion(
 ) (file filerecords.File, err error) {
 	now := f.Cluster.Now()
 	err = f.record(ctx, account, account, uploaded, func(tx *replication.Tx) (err error) {
-		if err := cmp.Or(actor.Session.Check(tx), checkNotClosed(tx, actor, id, drivetree.Write)); err != nil {
+		if err := actor.Session.Check(tx); err != nil {
+			return err
+		}
+		if err := checkNotClosed(tx, actor, id, drivetree.Write); err != nil {
 			return err
 		}
 		if endsLocks {

@@ -95,7 +95,10 @@ func putOrAmendHold(tx *replication.Tx, h filerecords.Hold) error {
 // folder that is being shared at this moment cannot inherit the hold unnoticed.
 func (a Admin) releaseHold(ctx context.Context, id authz.AccountID, name string) error {
 	err := a.Cluster.Ledger.View(func(tx *replication.Tx) error {
-		return cmp.Or(checkHoldNotOnPredecessor(tx, id, name), checkHoldNotFurtherOut(tx, id))
+		if err := checkHoldNotOnPredecessor(tx, id, name); err != nil {
+			return err
+		}
+		return checkHoldNotFurtherOut(tx, id)
 	})
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package folders
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -79,7 +78,10 @@ func (f *Folders) reportDeletionImpact(
 		return err
 	}
 	for drive := range drives {
-		if err := cmp.Or(addMembers(drivetree.Grantees(tx, drive)), addMembers(drivetree.InheritedGrantees(tx, drive))); err != nil {
+		if err := addMembers(drivetree.Grantees(tx, drive)); err != nil {
+			return err
+		}
+		if err := addMembers(drivetree.InheritedGrantees(tx, drive)); err != nil {
 			return err
 		}
 	}

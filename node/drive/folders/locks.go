@@ -73,7 +73,10 @@ func (f *Folders) Lock(ctx context.Context, caller authtypes.Caller, file string
 	}
 	err = f.Update(ctx, caller, func(tx *Tx) error {
 		e, err := tx.findLockable(file)
-		if err := cmp.Or(err, tx.view.RequireUnlocked(e, tx.Now)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := tx.view.RequireUnlocked(e, tx.Now); err != nil {
 			return err
 		}
 		members, err := drivetree.FileGrantees(tx, e.ID)

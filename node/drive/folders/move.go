@@ -167,7 +167,10 @@ func (tx *Tx) deleteWithSuccessor(s api.DriveStep, ids []authz.FileID) (drivetre
 	if source.Folder || successor.Folder {
 		return drivetree.Entry{}, errkind.Invalidf("successor applies only to files")
 	}
-	if err := cmp.Or(tx.checkStep(s, source), successor.Require(drivetree.Write)); err != nil {
+	if err := tx.checkStep(s, source); err != nil {
+		return drivetree.Entry{}, err
+	}
+	if err := successor.Require(drivetree.Write); err != nil {
 		return drivetree.Entry{}, err
 	}
 	deleted := source.Entry

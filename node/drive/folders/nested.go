@@ -1,7 +1,6 @@
 package folders
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -131,7 +130,10 @@ func purgeableParts(tx *replication.Tx, account authz.AccountID, e drivetree.Ent
 		if drivetree.LimitOf(tx, account, e.Resource()).Apply(drivetree.Manage) < drivetree.Manage {
 			return errContainsClosed
 		}
-		return cmp.Or(checkNestedWithin(tx, account, e, drivetree.Manage), checkNoClosedWithin(tx, e))
+		if err := checkNestedWithin(tx, account, e, drivetree.Manage); err != nil {
+			return err
+		}
+		return checkNoClosedWithin(tx, e)
 	}
 	isLeft := func(err error) bool {
 		return errors.Is(err, errContainsRestricted) || errors.Is(err, errContainsClosed)

@@ -127,7 +127,10 @@ func (f *Folders) markReceived(ctx context.Context, receivers map[authz.FileID]a
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(receivers)), batchSize) {
 		err := f.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
 			for _, file := range batch {
-				err := cmp.Or(drivetree.SetReceivedIn(tx, file, receivers[file]), drivetree.RerunSavesBeside(tx, file))
+				err := drivetree.SetReceivedIn(tx, file, receivers[file])
+				if err == nil {
+					err = drivetree.RerunSavesBeside(tx, file)
+				}
 				if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
 					return err
 				}
@@ -149,7 +152,10 @@ func addDerived(ctx context.Context, tx *replication.Tx, uploads, receivers map[
 		if errors.Is(err, drivetree.ErrNotFound) {
 			continue
 		}
-		if err := cmp.Or(err, drivetree.SetReceivedIn(tx, file, receiver)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := drivetree.SetReceivedIn(tx, file, receiver); err != nil {
 			return err
 		}
 		folder := drivetree.Resource{Drive: e.Drive, ID: e.OriginalParent()}

@@ -189,7 +189,10 @@ func (tx *Tx) restoreEntries(entries []drivetree.Entry, isFirstRound bool) error
 
 func (tx *Tx) restoreEntry(current, past drivetree.Entry, isFirstRound bool) error {
 	parent, err := tx.view.FindUnscoped(past.Parent)
-	if err := cmp.Or(err, drivetree.CheckNotInTransfer(tx, current.Resource().ID)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := drivetree.CheckNotInTransfer(tx, current.Resource().ID); err != nil {
 		return err
 	}
 	past.Drive, _ = parent.ChildLocation()

@@ -52,7 +52,10 @@ func addLinksInto(ctx context.Context, v view, found *[]folderLink, id authz.Acc
 		}
 		var inner []folderLink
 		subfolder, pathErr := drivetree.Path(tx, e)
-		if err := cmp.Or(pathErr, addLinksInto(ctx, v, &inner, e.Shared, now)); err != nil {
+		if pathErr != nil {
+			return pathErr
+		}
+		if err := addLinksInto(ctx, v, &inner, e.Shared, now); err != nil {
 			return err
 		}
 		for _, l := range inner {

@@ -2,7 +2,6 @@ package folders
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"time"
 
@@ -90,7 +89,12 @@ func recheckNotOnlyCopy(tx authz.Reader, file authz.FileID, root cid.Cid) error 
 // unlessOnlyCopy returns an operator whose transactions call recheckNotOnlyCopy.
 func unlessOnlyCopy(actor operator.Operator, file authz.FileID) operator.Operator {
 	session := actor.Session
-	actor.Session = func(tx authz.Reader) error { return cmp.Or(session.Check(tx), recheckNotOnlyCopy(tx, file, cid.Undef)) }
+	actor.Session = func(tx authz.Reader) error {
+		if err := session.Check(tx); err != nil {
+			return err
+		}
+		return recheckNotOnlyCopy(tx, file, cid.Undef)
+	}
 	return actor
 }
 

@@ -1,7 +1,6 @@
 package folders
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -238,7 +237,10 @@ func (tx *Tx) Step(s api.DriveStep) (Item, error) {
 
 // CopyOver adds the newest version of from as a new version of to, which keeps its id, older versions and links.
 func (tx *Tx) CopyOver(from, to Item) error {
-	if err := cmp.Or(tx.view.checkNotWithheld(from.entry.Entry), tx.view.RequireEditor(to.entry)); err != nil {
+	if err := tx.view.checkNotWithheld(from.entry.Entry); err != nil {
+		return err
+	}
+	if err := tx.view.RequireEditor(to.entry); err != nil {
 		return err
 	}
 	if err := tx.view.RequireUnlocked(to.entry.Entry, tx.Now); err != nil {
@@ -264,7 +266,10 @@ func (tx *Tx) CopyOver(from, to Item) error {
 
 // SetAttributes changes the attributes of a file's newest version.
 func (tx *Tx) SetAttributes(file Item, a api.Attributes) error {
-	if err := cmp.Or(tx.view.RequireEditor(file.entry), tx.view.RequireUnlocked(file.entry.Entry, tx.Now)); err != nil {
+	if err := tx.view.RequireEditor(file.entry); err != nil {
+		return err
+	}
+	if err := tx.view.RequireUnlocked(file.entry.Entry, tx.Now); err != nil {
 		return err
 	}
 	return filerecords.SetAttributes(tx.Tx, file.Resource.ID, driveview.AttributesOf(a), drivetx.ActorOf(tx, tx.caller, tx.Now))

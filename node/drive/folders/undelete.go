@@ -40,7 +40,10 @@ func (a Admin) Undelete(ctx context.Context, r api.UndeleteRequest) (result api.
 		return result, errfield.Add(errkind.Invalidf("the period needs a start that is before its end"), "since")
 	}
 	user, err := a.Account(ctx, r.Account)
-	if err := cmp.Or(err, a.Cluster.CatchUp(ctx)); err != nil {
+	if err != nil {
+		return result, records.WithHint(err)
+	}
+	if err := a.Cluster.CatchUp(ctx); err != nil {
 		return result, records.WithHint(err)
 	}
 	plan, err := records.Read(a.Cluster.Ledger, func(tx *replication.Tx) (*undeletion, error) { return a.planUndeletion(tx, user, r) })
@@ -87,7 +90,10 @@ func (a Admin) planUndeletion(tx *replication.Tx, user authz.AccountID, r api.Un
 			}
 			plan.left++
 			gains, err := a.wouldGainAccess(tx, e)
-			if err := cmp.Or(err, a.CheckNotMoving(drive)); err != nil {
+			if err != nil {
+				return nil, err
+			}
+			if err := a.CheckNotMoving(drive); err != nil {
 				return nil, err
 			}
 			if holder := drivetree.TrashedAncestor(tx, destinationOf(tx, e).ID); !gains {
@@ -183,7 +189,10 @@ func (a Admin) closeLinks(ctx context.Context, plan *undeletion) (count int, err
 		if errors.Is(err, authz.ErrNotFound) || linkstate.IsClosed(tx, ids[i]) {
 			return nil
 		}
-		if err := cmp.Or(err, a.Session.Check(tx)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := a.Session.Check(tx); err != nil {
 			return err
 		}
 		adminlog.Record(tx, event.WithNewKey().OfGrant(g))

@@ -185,7 +185,12 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 	if err != nil {
 		return records.WithHint(err)
 	}
-	recheck := func(tx *replication.Tx) error { return cmp.Or(authorize(tx), recheckNotOnlyCopy(tx, id, root)) }
+	recheck := func(tx *replication.Tx) error {
+		if err := authorize(tx); err != nil {
+			return err
+		}
+		return recheckNotOnlyCopy(tx, id, root)
+	}
 	if err := f.deleteVersion(ctx, id, number, recheck); err != nil {
 		return records.WithHint(err)
 	}

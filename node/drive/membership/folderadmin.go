@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -149,7 +148,10 @@ func (a Admin) changeFolder(ctx context.Context, id string, change folderChange)
 func (a Admin) appointment(account authz.AccountID, name, detail string) folderChange {
 	return func(tx *replication.Tx, folder drivetree.SharedFolder) error {
 		address, err := driveview.PrimaryAddress(tx, account)
-		if err := cmp.Or(err, checkNotOffboarded(tx, account, name)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := checkNotOffboarded(tx, account, name); err != nil {
 			return err
 		}
 		now := a.Cluster.Now()

@@ -69,7 +69,13 @@ var ErrGroupExists = errkind.Errorf(errkind.Duplicate, "a group with this name a
 
 func loadLocalGroup(tx authz.Reader, name string) (drivetree.Group, error) {
 	g, err := drivetree.LoadGroup(tx, name)
-	return g, cmp.Or(err, drivetree.CheckNotFormerName(tx, name), drivetree.CheckLocalGroup(tx, name))
+	if err != nil {
+		return g, err
+	}
+	if err := drivetree.CheckNotFormerName(tx, name); err != nil {
+		return g, err
+	}
+	return g, drivetree.CheckLocalGroup(tx, name)
 }
 
 // RenameGroup changes a group's name. Its reference stays the same, and so do its shares and settings.

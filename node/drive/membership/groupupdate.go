@@ -35,7 +35,10 @@ type GroupUpdate struct {
 // CheckGroupChange checks that by may change the members of the group with a name, which need not exist yet. Only an
 // operator can override SCIM. Nobody can override LDAP, since its next run would undo the change.
 func CheckGroupChange(tx authz.Reader, by operator.Operator, name string) error {
-	if err := cmp.Or(drivetree.CheckGroupName(name), drivetree.CheckNotFormerName(tx, name)); err != nil {
+	if err := drivetree.CheckGroupName(name); err != nil {
+		return err
+	}
+	if err := drivetree.CheckNotFormerName(tx, name); err != nil {
 		return err
 	}
 	group, _ := drivetree.LoadGroup(tx, name)

@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -194,7 +193,10 @@ func ReadPlan(data []byte, encoding string) (plan Plan, err error) {
 			return nil, row.wrap(fmt.Errorf(`the column "widen" must be "yes" or empty, not %q`, cell("widen")))
 		}
 		row.Members, err = parseMembers(cell("members"))
-		if err := cmp.Or(err, row.check()); err != nil {
+		if err != nil {
+			return nil, row.wrap(err)
+		}
+		if err := row.check(); err != nil {
 			return nil, row.wrap(err)
 		}
 		if row.Type == typeManager {

@@ -91,7 +91,10 @@ func (im Import) newWalker(ctx context.Context, plan Plan) (*walker, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(d.choose(plan), w.load(plan)); err != nil {
+	if err := d.choose(plan); err != nil {
+		return nil, err
+	}
+	if err := w.load(plan); err != nil {
 		return nil, err
 	}
 	w.history, err = im.loadHistory(ctx, plan)

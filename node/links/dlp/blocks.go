@@ -2,7 +2,6 @@ package dlp
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -58,7 +57,10 @@ func Blocks(tx authz.Reader, account authz.AccountID) (blocks []Block, _ error) 
 		var b Block
 		_, root, _ := bytes.Cut(key, []byte{0})
 		b.Root, err = cid.Cast(root)
-		if err := cmp.Or(err, replication.Unmarshal(value, &b)); err != nil {
+		if err != nil {
+			return nil, fmt.Errorf("blocked file: %w", err)
+		}
+		if err := replication.Unmarshal(value, &b); err != nil {
 			return nil, fmt.Errorf("blocked file: %w", err)
 		}
 		if b.Revision == settings.Revision {

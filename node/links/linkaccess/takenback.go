@@ -1,7 +1,6 @@
 package linkaccess
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,7 +29,10 @@ func (l *Library) checkTakenBack(tx authz.Reader, token authz.Token, denial erro
 		return err
 	}
 	if asksVisitor {
-		return cmp.Or(linkstate.Check(tx, &g, linkstate.Anything), markVerificationRequired(denial))
+		if err := linkstate.Check(tx, &g, linkstate.Anything); err != nil {
+			return err
+		}
+		return markVerificationRequired(denial)
 	}
 	hasFiles := len(linkstate.RemainingFiles(&g)) > 0
 	if g.UploadOnly || hasFiles && linkstate.IsRevoked(&g) { // the link was revoked as a whole

@@ -1,7 +1,6 @@
 package mailrules
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -162,12 +161,16 @@ func validate(r orgsettings.MailRule) error {
 		return errhint.Add(errkind.Invalidf("mail rule %q changes nothing", r.Name),
 			"set its threshold, never, always, links, observe or send-as")
 	}
-	return cmp.Or(
-		checkSendAs(r),
-		checkPatterns("recipients", r.Recipients, mailgw.CheckRecipient),
-		checkPatterns("never", r.Never, mailgw.CheckFile),
-		checkPatterns("always", r.Always, mailgw.CheckFile),
-	)
+	if err := checkSendAs(r); err != nil {
+		return err
+	}
+	if err := checkPatterns("recipients", r.Recipients, mailgw.CheckRecipient); err != nil {
+		return err
+	}
+	if err := checkPatterns("never", r.Never, mailgw.CheckFile); err != nil {
+		return err
+	}
+	return checkPatterns("always", r.Always, mailgw.CheckFile)
 }
 
 func checkPatterns(field string, patterns []string, check func(string) error) error {

@@ -2,7 +2,6 @@ package extract
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -35,7 +34,10 @@ func memberOf(name string, content io.Reader) member {
 
 // readMember adds a contained file. Its faults are only noted, so that the other files are still read.
 func (r *reader) readMember(ctx context.Context, m member) error {
-	if err := cmp.Or(r.out.addField(m.name), r.Yield(ctx)); err != nil {
+	if err := r.out.addField(m.name); err != nil {
+		return err
+	}
+	if err := r.Yield(ctx); err != nil {
 		return err
 	}
 	switch {

@@ -67,7 +67,11 @@ func (w *workbook) defineString(rest string) {
 	w.stringEnds, w.isUsed = append(w.stringEnds, int32(len(w.strings.text))), append(w.isUsed, false)
 }
 
-func (w *workbook) extendString(part []byte) { w.err = cmp.Or(w.err, w.strings.add(part)) }
+func (w *workbook) extendString(part []byte) {
+	if w.err == nil {
+		w.err = w.strings.add(part)
+	}
+}
 
 // addSharedString stops repeating strings in a large workbook, which would otherwise reach MaxText much sooner.
 func (w *workbook) addSharedString(n int) error {

@@ -25,7 +25,10 @@ func (a *Archive) markSlimmed(ctx context.Context, items []*item) error {
 	errs := a.links.Cluster.Ledger.UpdateEach(ctx, len(items), func(tx *replication.Tx, i int) error {
 		it := items[i]
 		m, err := a.load(tx, it.id)
-		if err := cmp.Or(err, a.checkAllowed(tx, it.copyOnly)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := a.checkAllowed(tx, it.copyOnly); err != nil {
 			return err
 		}
 		if len(m.Rest) == 0 {

@@ -240,7 +240,10 @@ func deleteDriveFiles(
 	ctx context.Context, checked checkedUpdater, owner authz.AccountID, files []authz.FileID, at time.Time, deletedBy string,
 ) error {
 	return DeleteEach(ctx, checked.ledger, files, func(tx *replication.Tx, file authz.FileID) error {
-		if err := cmp.Or(checked.check(tx), filerecords.CheckNotHeld(tx, owner)); err != nil {
+		if err := checked.check(tx); err != nil {
+			return err
+		}
+		if err := filerecords.CheckNotHeld(tx, owner); err != nil {
 			return err
 		}
 		_, err := filerecords.Delete(tx, owner, file, at, deletedBy)

@@ -1,7 +1,6 @@
 package filerequest
 
 import (
-	"cmp"
 	"errors"
 	"io"
 	"time"
@@ -41,12 +40,16 @@ func (b *guardedBody) Read(p []byte) (int, error) {
 	case b.remaining < 0:
 		err = api.ErrTooLarge
 	case errors.Is(readErr, io.EOF):
-		err = cmp.Or(err, b.authorise())
+		if err == nil {
+			err = b.authorise()
+		}
 	case b.waited >= checkInterval && float64(b.received) < b.waited.Seconds()*minBytesPerSecond:
 		err = errTooSlow
 	case b.waited >= checkInterval:
 		b.waited, b.received = 0, 0
-		err = cmp.Or(err, b.authorise())
+		if err == nil {
+			err = b.authorise()
+		}
 	}
 	if err != nil {
 		return 0, err

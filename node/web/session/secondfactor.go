@@ -212,7 +212,10 @@ func (pages *Pages) setUpSecondFactor(w http.ResponseWriter, r *http.Request, st
 		}
 		var noException [32]byte
 		err := revokeSessions(tx, step.Account, noException, factor.Created)
-		return cmp.Or(err, authz.StartSecondFactor(tx, step.Account, factor, firstStep))
+		if err != nil {
+			return err
+		}
+		return authz.StartSecondFactor(tx, step.Account, factor, firstStep)
 	})
 	if err != nil {
 		return nil, err

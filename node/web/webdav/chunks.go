@@ -80,7 +80,10 @@ func (r *request) checkTotalLength() error {
 				drive = chain[len(chain)-1].Resource.Drive
 			}
 		}
-		return cmp.Or(checkFreeSpace(tx, r.caller.Account, r.totalLength()), checkFreeSpace(tx, drive, r.totalLength()))
+		if err := checkFreeSpace(tx, r.caller.Account, r.totalLength()); err != nil {
+			return err
+		}
+		return checkFreeSpace(tx, drive, r.totalLength())
 	})
 }
 

@@ -81,7 +81,10 @@ func readAccountList(name, encoding string) (accountcsv.List, error) {
 	defer f.Close()
 
 	list, err := accountcsv.Read(f, encoding)
-	if err := cmp.Or(err, list.CheckNotEmpty()); err != nil {
+	if err != nil {
+		return list, fmt.Errorf("%s: %w", name, err)
+	}
+	if err := list.CheckNotEmpty(); err != nil {
 		return list, fmt.Errorf("%s: %w", name, err)
 	}
 	return list, nil

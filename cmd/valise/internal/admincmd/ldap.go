@@ -109,10 +109,19 @@ valise ldap --settle local no-entry`,
 		}
 		status, err := c.send(ctx)
 		if err != nil || c.JSON {
-			return cmp.Or(c.PrintResult(status, err), ldapProblem(status), c.serverProblem(status))
+			if err := c.PrintResult(status, err); err != nil {
+				return err
+			}
+			if err := ldapProblem(status); err != nil {
+				return err
+			}
+			return c.serverProblem(status)
 		}
 		c.print(status)
-		return cmp.Or(ldapProblem(status), c.serverProblem(status))
+		if err := ldapProblem(status); err != nil {
+			return err
+		}
+		return c.serverProblem(status)
 	},
 }
 

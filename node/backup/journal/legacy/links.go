@@ -144,7 +144,7 @@ func (b *builder) noteSent(grant string, value []byte) {
 		return
 	}
 	id, err := authz.ParseGrantID(grant)
-	if !b.ok(cmp.Or(err, replication.Unmarshal(value, &sent))) {
+	if !b.ok(err) || !b.ok(replication.Unmarshal(value, &sent)) {
 		return
 	}
 	_, exists := b.ledger.Get(authz.GrantKey(id))
