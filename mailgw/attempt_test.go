@@ -98,6 +98,23 @@ func TestEveryDeferralOfQueuedMailNamesTheMessage(t *testing.T) {
 	}
 }
 
+func TestSMTPFilterNamesTheMessageWhenItsNextHopFails(t *testing.T) {
+	t.Parallel()
+	for stage, reply := range map[string]string{"greeting": "554 5.3.2 no service", "MAIL": "530 5.7.0 use STARTTLS"} {
+		hop := newFakeHop(t, hopOptions{actions: map[string]string{stage: reply}})
+		backend := newFakeBackend(hop)
+		attempts := recordAttempts(backend)
+		c := dial(t, startFilter(t, backend, hop, Port{Direction: Out, Login: InReceived})).greet().sendEnvelope()
+		if got := c.sendDATA(tender(postfixReceived("laptop", annLoggedIn))); !strings.HasPrefix(got, "45") {
+			t.Errorf("%s: got %q, want a temporary error", stage, got)
+		}
+		got := <-attempts
+		if got.Cause != mailreport.CauseNextHop || got.MessageID != "tender@example.org" || got.Notify == nil {
+			t.Errorf("%s: got %+v, want the message and a sender to notify", stage, got)
+		}
+	}
+}
+
 func TestOnlyProvenSendersOfQueuedMailAreNotified(t *testing.T) {
 	t.Parallel()
 	queued := postfixReceived("laptop", annLoggedIn)

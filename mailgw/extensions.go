@@ -56,7 +56,7 @@ func (s *session) connectNextHop() error {
 	hop, err := smtpclient.Dial(s.srv.ctx, s.srv.gateway.cfg.dialer(), s.srv.port.NextHop)
 	if err != nil {
 		s.log.WarnContext(s.srv.ctx, "cannot connect to the filter's next hop", "err", err)
-		if s.srv.port.postpones(err) {
+		if s.srv.port.postponesMail(err) {
 			s.nextHopErr = err
 			s.cc.hopExtensions = map[string]string{}
 			for _, name := range conditionalExtensions { // or the MTA might bounce a message that only has to wait

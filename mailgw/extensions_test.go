@@ -72,10 +72,10 @@ func TestFilterForwardsParametersAcrossReconnect(t *testing.T) {
 	c.expect("553 5.6.7", "MAIL FROM:<丽@例子.example>") // without SMTPUTF8
 }
 
-func TestFilterDefersAtEHLOWhenNextHopIsDown(t *testing.T) {
+func TestFilterBehindAProxyDefersAtEHLOWhenNextHopIsDown(t *testing.T) {
 	t.Parallel()
 	hop := newFakeHop(t, hopOptions{actions: map[string]string{"greeting": "554 5.3.2 no service"}})
-	c := dial(t, startFilter(t, newFakeBackend(hop), hop, Port{Direction: Out, Login: InReceived}))
+	c := dial(t, startFilter(t, newFakeBackend(hop), hop, Port{Direction: Out, Login: InXClient}))
 	c.readReply()
 	c.expect("421 4.4.1", "EHLO client.example.org")
 	c.waitClosed()

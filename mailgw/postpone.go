@@ -4,9 +4,8 @@ import (
 	"slices"
 )
 
-// A temporary error at LHLO, MAIL or RCPT would hold back a message whose header the gateway never sees, so neither its
-// sender nor a trace could be told. LMTP has a reply for each recipient after the message (RFC 2033, section 4.2), so a filter
-// for outgoing mail postpones such errors until then.
+// A temporary error at EHLO, LHLO, MAIL or RCPT would hold back a message whose header the gateway never sees, so neither its
+// sender nor a trace could be told. A filter for outgoing mail therefore postpones such errors until the end of the message.
 
 // A postponement has the errors of one transaction that wait for the end of its message.
 type postponement struct {
@@ -21,10 +20,16 @@ type postponedRecipient struct {
 	err      error
 }
 
-// postpones reports whether the reply for err waits for the end of the message.
-func (p *Port) postpones(err error) bool {
-	return p.LMTP && p.Direction == Out && err != nil && !Refused(err) && causeOfDeferral(err) != ""
+// postponesMail reports whether the reply for err, which concerns all recipients, waits for the end of the message. Behind an
+// SMTP proxy it does not, because the sender's mail client shows the error.
+func (p *Port) postponesMail(err error) bool {
+	mayBeQueued := p.LMTP || p.Login == InReceived
+	return p.Direction == Out && mayBeQueued && err != nil && !Refused(err) && causeOfDeferral(err) != ""
 }
+
+// postponesRecipient is like postponesMail, for the error of one recipient. Only LMTP has a reply for each recipient after the
+// message (RFC 2033, section 4.2).
+func (p *Port) postponesRecipient(err error) bool { return p.LMTP && p.postponesMail(err) }
 
 // postponeMail begins a transaction that will fail with err.
 func (s *session) postponeMail(from string, err error) {

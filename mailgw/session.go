@@ -40,7 +40,7 @@ type session struct {
 	tx              *transaction       // nil outside a mail transaction
 	received        *delivery          // set from DATA to the end of the transaction
 	postponed       postponement
-	nextHopErr      error // why a filter that postpones errors could not connect at LHLO
+	nextHopErr      error // why a filter that postpones errors could not connect at EHLO or LHLO
 }
 
 // newSession creates go-smtp's session for a connection. A trusted MTA counts as authenticated from the start.
@@ -220,7 +220,7 @@ func (s *session) Mail(_ string, opts *smtp.MailOptions) (err error) {
 
 	tx, reply, err := s.begin(mail)
 	err = s.srv.port.deferRelayRefusal(err)
-	if s.srv.port.postpones(err) {
+	if s.srv.port.postponesMail(err) {
 		s.postponeMail(mail.from, err)
 		return nil
 	}
@@ -273,7 +273,7 @@ func (s *session) Rcpt(_ string, _ *smtp.RcptOptions) (err error) {
 
 	reply, err := s.tx.rcpt(to, s.forwardedParams(to, rcptParams))
 	err = s.srv.port.deferRelayRefusal(err)
-	if s.srv.port.postpones(err) {
+	if s.srv.port.postponesRecipient(err) {
 		s.postponeRecipient(to, err)
 		return nil
 	}
