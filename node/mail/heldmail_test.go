@@ -14,6 +14,7 @@ import (
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/testutil/must"
+	"github.com/valise-mail/valise/mailgw"
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
@@ -184,4 +185,30 @@ func TestSenderIsToldWithoutAQuorum(t *testing.T) {
 	q.waitForHeld(q.nodes[1], `{cause="cluster"} 1`)
 	q.skipped.Add(int64(time.Minute))
 	q.waitForNotice("Tender")
+}
+
+func TestSenderIsToldThroughAConnector(t *testing.T) {
+	t.Parallel()
+	r, first := startRelay(t, "")
+	second := nodetest.JoinNode(t, first, func(c *node.Config) {
+		r.addConnector(c)
+		c.Scan.Clamd = "unix:" + filepath.Join(t.TempDir(), "missing")
+	})
+
+	m := newQueuedMail("ann", "<tender@example.org>", "bob")
+	nodetest.Eventually(t, "the deferral", func() bool {
+		r.wantReply(1, m, "45")
+		return strings.Contains(mailFindings(t, second, "held mail"), "virus scanner")
+	})
+	r.clockOffset.Add(int64(time.Minute))
+	nodetest.Eventually(t, "the notice", func() bool { return len(r.inbox("ann")) > 0 })
+	// Without the marker, the host would route the notice back to the connector.
+	notice := r.inbox("ann")[0]
+	if !nodetest.ContainsAll(notice, mailgw.MarkerField+": true", "Message delayed", "bob@example.net", "In-Reply-To: <tender@") {
+		t.Errorf("the notice is %q", notice)
+	}
+
+	r.retryUntil(0, m)
+	r.wantMessages(1, "bob", "ann")
+	nodetest.Eventually(t, "the finding to clear", func() bool { return mailFindings(t, second, "held mail") == "" })
 }

@@ -155,3 +155,19 @@ func TestTraceOfObservedMailSaysThatNothingWasReplaced(t *testing.T) {
 	})
 	c.wantHidden(trace.WantText("sender is outside the pilot").WantText("otherwise become links: 1"), "replaced with links")
 }
+
+func TestTraceOfHeldMailShowsTheCause(t *testing.T) {
+	t.Parallel()
+	c := newMailConsole(t)
+	c.node.MailStats.RecordDeferral(mailreport.Attempt{
+		MessageID: "held@example.org", From: mailAdmin, To: []string{"bob@example.net"}, Cause: mailreport.CauseVirusScanner,
+	})
+	for _, query := range []string{"id=held@example.org", "from=" + mailAdmin, "to=bob@example.net"} {
+		var trace *nodetest.Tab
+		nodetest.Eventually(t, "the deferral in the trace with "+query, func() bool {
+			trace = c.Open("/admin/mail/trace?" + query)
+			return strings.Contains(trace.Page, "Deferred with a temporary error")
+		})
+		c.wantHidden(trace.WantText("The virus scanner is unavailable."), "replaced with links")
+	}
+}

@@ -7,6 +7,15 @@ import (
 	"github.com/valise-mail/valise/internal/types/mailreport"
 )
 
+func TestCausesOfHeldMailMatchThoseOfTheCommands(t *testing.T) {
+	t.Parallel()
+	for _, cause := range mailreport.Causes() {
+		if got := causeText(i18n.English, cause); causeMessages[cause] == "" || got != cause.Sentence() {
+			t.Errorf("%s: got %q from key %q, want %q", cause, got, causeMessages[cause], cause.Sentence())
+		}
+	}
+}
+
 func TestMailReasonsMatchThoseOfTheCommands(t *testing.T) {
 	t.Parallel()
 	for _, reason := range mailreport.Reasons() {
