@@ -177,6 +177,19 @@ func TestMailThatAnotherNodeAcceptsIsNotHeld(t *testing.T) {
 	q.waitForHeld(q.nodes[0], `{cause="next-hop"} 0`)
 }
 
+func TestFindingNamesTheSenderOfMailThatIsDeferredUnread(t *testing.T) {
+	t.Parallel()
+	q := startQueueingServer(t, 1)
+	q.relay.Reject(func(string, string) error {
+		return &smtp.SMTPError{Code: 554, EnhancedCode: smtp.EnhancedCode{5, 7, 1}, Message: "Access denied"}
+	})
+	nodetest.WantEqual(t, "accepted", q.pass(0, "Tender"), false)
+	q.skipped.Add(int64(time.Minute))
+	nodetest.Eventually(t, "the sender in the finding", func() bool {
+		return strings.Contains(mailFindings(t, q.nodes[0], "held mail"), "1 message of sender@example.org")
+	})
+}
+
 func TestSenderIsToldWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	q := startQueueingServer(t, 2)

@@ -108,6 +108,16 @@ func (s *Service) markNotified(key uint64) {
 	}
 }
 
+// noteAccount lets the finding name the sender, which matters most if the notice fails.
+func (s *Service) noteAccount(key uint64, account authz.AccountID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e, exists := s.table[key]; exists && e.Account == "" {
+		e.Account = string(account)
+		s.update(key, e)
+	}
+}
+
 func (s *Service) notify(ctx context.Context, a mailreport.Attempt) error {
 	sender, err := authz.ParseAddress(a.From)
 	if err != nil {
@@ -120,6 +130,8 @@ func (s *Service) notify(ctx context.Context, a mailreport.Attempt) error {
 	if err != nil {
 		return err
 	}
+	s.noteAccount(a.Key, account)
+
 	recipients := strings.Join(a.To[:min(len(a.To), maxNamedRecipients)], ", ")
 	if len(a.To) > maxNamedRecipients {
 		recipients += ", …"
