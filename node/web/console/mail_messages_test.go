@@ -156,7 +156,7 @@ func TestTraceOfObservedMailSaysThatNothingWasReplaced(t *testing.T) {
 	c.wantHidden(trace.WantText("sender is outside the pilot").WantText("otherwise become links: 1"), "replaced with links")
 }
 
-func TestTraceOfHeldMailShowsTheCause(t *testing.T) {
+func TestTraceShowsMailAsHeldUntilItLeaves(t *testing.T) {
 	t.Parallel()
 	c := newMailConsole(t)
 	c.node.MailStats.RecordDeferral(mailreport.Attempt{
@@ -170,4 +170,12 @@ func TestTraceOfHeldMailShowsTheCause(t *testing.T) {
 		})
 		c.wantHidden(trace.WantText("The virus scanner is unavailable."), "replaced with links")
 	}
+
+	c.node.MailStats.Record(mailreport.Report{MessageID: "held@example.org", Files: []mailreport.File{{Size: 1}}})
+	var trace *nodetest.Tab
+	nodetest.Eventually(t, "the delivery in the trace", func() bool {
+		trace = c.Open("/admin/mail/trace?id=held@example.org")
+		return strings.Contains(trace.Page, "with links: 1")
+	})
+	c.wantHidden(trace.WantText("The virus scanner is unavailable."), "<h2>Deferred")
 }

@@ -25,7 +25,7 @@ type traceView struct {
 	AllTime   bool
 	Steps     []traceStep
 	Pager     pager
-	Decisions []decisionView // those among Steps
+	Decisions []decisionView // those among Steps, except deferrals that a later decision replaces
 	Pending   []pendingCopy
 	Missing   []string
 
@@ -43,6 +43,7 @@ type foundMessage struct {
 type traceStep struct {
 	At                  time.Time
 	Node, Title, People string
+	Cause               string // of a deferral
 	Times               int64
 }
 
@@ -100,18 +101,23 @@ func (v *traceView) load(r *request) error {
 		for _, person := range s.Persons {
 			people = append(people, cmp.Or(person.Address, "?"))
 		}
-		title := eventTitle(r.lang, s.Action, s.Outcome)
-		if s.Decision != nil {
-			title = r.T("console.mail.trace.decided")
-			if s.Decision.Unconfirmed {
-				title = r.T("audit.event.mail.unknown")
-			}
-			if s.Decision.Deferred {
-				title = r.T("console.mail.decision.deferred")
-			}
-			v.Decisions = append(v.Decisions, loggedDecision(r.lang, s.Decision))
+		step := traceStep{
+			At: s.At, Node: cmp.Or(s.NodeName, s.Node), Title: eventTitle(r.lang, s.Action, s.Outcome), People: abridge(people), Times: s.Times,
 		}
-		v.Steps = append(v.Steps, traceStep{s.At, cmp.Or(s.NodeName, s.Node), title, abridge(people), s.Times})
+		if s.Decision != nil {
+			decision := loggedDecision(r.lang, s.Decision)
+			step.Title = r.T("console.mail.trace.decided")
+			if s.Decision.Unconfirmed {
+				step.Title = r.T("audit.event.mail.unknown")
+			}
+			if decision.Deferred {
+				step.Title = r.T("console.mail.decision.deferred")
+				step.Cause = decision.Reason
+			}
+			v.Decisions = slices.DeleteFunc(v.Decisions, func(earlier decisionView) bool { return earlier.Deferred })
+			v.Decisions = append(v.Decisions, decision)
+		}
+		v.Steps = append(v.Steps, step)
 	}
 	return nil
 }
