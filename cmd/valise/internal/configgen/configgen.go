@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"net/netip"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -28,12 +29,18 @@ type Values struct {
 
 	// Members is nil if the node is not running.
 	Members []api.MemberStatus
+
+	dovecotAddrs []netip.Addr // set by ResolveDovecot
 }
 
-// Write generates the named configuration. name is the base name of a template, or "dashboard".
+// Write generates the named configuration. name is the base name of a template, or "dashboard". It writes nothing if the
+// mail server's settings for the node's filter would not work, or would be unsafe.
 func Write(w io.Writer, name string, v Values) error {
 	if name == "dashboard" {
 		return writeDashboard(w)
+	}
+	if err := v.checkFilter(name); err != nil {
+		return err
 	}
 	if connector := v.Connector(name); connector.SecretFile != "" {
 		secrets, err := connector.Secrets(v.Config)

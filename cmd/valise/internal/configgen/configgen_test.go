@@ -29,7 +29,8 @@ func TestPostfixSettingsListTheNodesThatServeIt(t *testing.T) {
 	v := Values{Config: node.DefaultConfig(0)}
 	v.Mail.Hostname = "berlin.example.org"
 	v.Mail.Filters = []node.Filter{{
-		Listen: "192.0.2.10:10025", Protocol: "lmtp", Direction: "out", NextHop: "mail.example.org:10026", Peers: []string{"127.0.0.1/32"},
+		Listen: "192.0.2.10:10025", Protocol: "lmtp", Direction: "out", Login: "received",
+		NextHop: "mail.example.org:10026", Peers: []string{"127.0.0.1/32"},
 	}}
 	paris := api.MailFilter{
 		Protocol: "lmtp", Address: "[2001:db8::2]:10025", NextHop: "mail.example.org:10026", Source: "2001:db8::2", TLSName: "*.example.net",

@@ -85,7 +85,7 @@ func (p PostfixFilter) TLSNames() string {
 // Trusted returns the clients from which Postfix takes filtered mail back.
 func (p PostfixFilter) Trusted() string {
 	if !p.IsRemote() {
-		return "127.0.0.0/8"
+		return "127.0.0.0/8,[::1]"
 	}
 	return strings.Join(p.each(func(f api.MailFilter) string {
 		if strings.Contains(f.Source, ":") {

@@ -180,6 +180,11 @@ func snippetCommands() []command {
 					status, _ := c.Client().Status(ctx) // the output says so if the other nodes are unknown
 					v.Members = status.Members
 				}
+				if s.name == "dovecot" {
+					if err := v.ResolveDovecot(ctx); err != nil {
+						return err
+					}
+				}
 				return configgen.Write(c.Stdout, s.name, v)
 			},
 		})
