@@ -4,203 +4,203 @@ package mailservers
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/emersion/go-sasl"
 	gosmtp "github.com/emersion/go-smtp"
 
 	"github.com/valise-mail/valise/internal/testutil/daemon"
 	"github.com/valise-mail/valise/node"
-	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/testnet"
 	"github.com/valise-mail/valise/testnet/internal/netlab"
-	"github.com/valise-mail/valise/testnet/internal/proctest"
 )
 
-const (
-	postfixSite      = "mail"
-	postfixSizeLimit = 10240000 // its default
-	remoteSender     = "ann@example.org"
-)
+// In these tests, the output of "valise config" goes into the mail servers' files without any change.
 
-var nodeSites = []string{"berlin", "paris", "rome"}
-
-// A remoteSetup has Postfix and three nodes, each in its own network namespace.
-type remoteSetup struct {
-	*proctest.Cluster
-	t       *testing.T
-	ctx     context.Context
-	lab     *netlab.Lab
-	certs   string // a directory, which is also every machine's trust store
-	dovecot *dovecot
-	postfix *postfix
-}
-
-// The output of "valise config postfix" goes into master.cf without any change.
 func TestPrintedSettingsServeARemotePostfixWhileANodeDies(t *testing.T) {
 	t.Parallel()
 	s := startRemoteSetup(t)
+	s.setFilters(s.remoteFilter("lmtp"))
+	s.startPostfix(mailSite, s.printedPostfixSettings("lmtp"), nil)
+	s.checkPorts()
+	s.wantOnlyNodesToRelay()
 
-	smtpClient := gosmtp.NewClient(s.dial("25"))
-	if limit, _ := smtpClient.MaxMessageSize(); limit != postfixSizeLimit {
-		t.Errorf("port 25 accepts %d bytes, want %d", limit, postfixSizeLimit)
-	}
-	check(t, smtpClient.Quit())
-	untrustedClient, err := gosmtp.NewClientStartTLS(s.dial("10026"), &tls.Config{InsecureSkipVerify: true})
-	check(t, err)
-	err = untrustedClient.SendMail(remoteSender, []string{recipient}, bytes.NewReader(compose(remoteSender, nil)))
-	if !strings.Contains(fmt.Sprint(err), "Access denied") {
-		t.Errorf("a machine that is not a node relays through port 10026: got %v", err)
-	}
-	untrustedClient.Close()
-
-	s.send(tls.Client(s.dial("465"), &tls.Config{InsecureSkipVerify: true}), postfixSizeLimit)
-	s.waitForLinkedMessages(1)
+	s.wantDelivered(s.sendAndInterrupt(func() { s.KillNodes(0) }))
 
 	// The node that Postfix tries first does not even refuse connections.
 	s.lab.Isolate(nodeSites[0])
-	s.KillNodes(0)
-	s.send(s.dial("587"), 300<<10)
-	s.waitForLinkedMessages(2)
+	s.wantDelivered(s.send(s.dial("587"), 300<<10))
 
 	// Both remaining nodes defer the next message, and only one of them tells its sender.
 	s.valise(1, "account quota", remoteSender, "1MiB")
-	s.send(s.dial("587"), 300<<10)
+	held := s.send(s.dial("587"), 300<<10)
 	eventually(t, s.ctx, "the notice", func() error { return wantCount(s.notices(), 1) })
 	s.valise(1, "account quota", remoteSender, "1GiB")
-	s.waitForLinkedMessages(3)
+	s.wantDelivered(held)
 	check(t, wantCount(s.notices(), 1))
 }
 
-func startRemoteSetup(t *testing.T) *remoteSetup {
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	t.Cleanup(cancel)
-	s := &remoteSetup{t: t, ctx: ctx, certs: daemon.TempDir(t), dovecot: startDovecot(t)}
-	s.lab = netlab.New(t, append([]string{postfixSite}, nodeSites...)...)
-	s.lab.ExposeMail(t, s.dovecot.Auth)
-	s.Cluster = proctest.StartWith(t, ctx, proctest.Binary(t), s.lab, nodeSites, len(nodeSites))
-	s.valise(0, "account add", remoteSender)
-	s.valise(0, "sharing policy", "--max-expiry", "365d") // rules out the mail fallback
+func TestEveryOtherPrintedFormWorks(t *testing.T) {
+	t.Parallel()
+	s := startRemoteSetup(t)
 
-	s.certify(postfixSite, "IP:"+s.lab.Address(postfixSite))
-	for i, site := range nodeSites {
-		s.certify(site, "DNS:"+site+".example.org")
-		s.addFilter(i)
-	}
-	s.shell("cat *.pem >ca-certificates.crt")
-	s.shell(regexp.MustCompile(`openssl .*`).FindString(s.valise(0, "config postfix")))
-	for i, d := range s.Daemons {
-		s.StopNode(t, i)
-		d.Env = append(d.Env, "SSL_CERT_FILE="+filepath.Join(s.certs, "ca-certificates.crt"))
-	}
-	for i := range s.Daemons {
-		s.StartNode(t, i)
-	}
-	s.WaitReady(t, ctx)
-	s.WaitStatus(t, ctx, 0, "to know all filters", func(status api.Status) bool {
-		return !slices.ContainsFunc(status.Members, func(m api.MemberStatus) bool { return m.MailFilter.Address == "" })
+	s.run("remote milter", func(s *remoteSetup) {
+		s.setFilters(node.Filter{Listen: "0.0.0.0:25025", Protocol: "milter", Direction: "out", Peers: s.remoteFilter("").Peers})
+		s.startPostfix(mailSite, s.valise(0, "config postfix"), nil)
+		s.checkPorts()
 	})
-
-	s.postfix = startPostfix(t, postfixConfig{
-		Next:   recipientMX(s.Mail),
-		Master: []string{s.valise(0, "config postfix")},
-		Files:  []string{filepath.Join(s.certs, "valise.crt"), filepath.Join(s.certs, "valise.key")},
-		Main: map[string]string{
-			"inet_interfaces":       "all",
-			"message_size_limit":    fmt.Sprint(postfixSizeLimit),
-			"smtpd_peername_lookup": "no",
-			"smtpd_sasl_path":       "inet:" + s.dovecot.Auth,
-			"smtpd_tls_cert_file":   filepath.Join(s.certs, postfixSite+".pem"),
-			"smtpd_tls_key_file":    filepath.Join(s.certs, postfixSite+".key"),
-		},
-		// "ip netns exec" also gives the command its own mounts.
-		Wrapper: []string{
-			"ip", "netns", "exec", s.lab.Namespace(postfixSite), "sh", "-c", `mount --bind "$0" /etc/ssl/certs && exec "$@"`, s.certs,
-		},
-	})
-	return s
-}
-
-func (s *remoteSetup) shell(script string) {
-	s.t.Helper()
-	s.Run(s.t, s.ctx, "", "sh", "-c", `cd "$0" && `+script, s.certs)
-}
-
-func (s *remoteSetup) certify(name, subjectAltName string) {
-	s.shell(fmt.Sprintf("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=%[1]s "+
-		"-addext subjectAltName=%[2]s -keyout %[1]s.key -out %[1]s.pem", name, subjectAltName))
-}
-
-func (s *remoteSetup) addFilter(i int) {
-	file := filepath.Join(s.Daemons[i].Dir, node.ConfigName)
-	cfg, err := node.LoadConfig(file)
-	check(s.t, err)
-	cfg.TLS.Cert = filepath.Join(s.certs, nodeSites[i]+".pem")
-	cfg.TLS.Key = filepath.Join(s.certs, nodeSites[i]+".key")
-	var text bytes.Buffer
-	check(s.t, cfg.WriteTOML(&text))
-	fmt.Fprintf(&text, `
-[[mail.filter]]
-listen = "0.0.0.0:25025"
-protocol = "lmtp"
-direction = "out"
-login = "received"
-next-hop = "%[1]s:10026"
-peers = ["%[1]s/32"]
-client-ca = "%[2]s/valise.crt"
-`, s.lab.Address(postfixSite), s.certs)
-	check(s.t, os.WriteFile(file, text.Bytes(), 0o600))
-}
-
-// valise runs a command in the network namespace of node i.
-func (s *remoteSetup) valise(i int, command string, args ...string) string {
-	s.t.Helper()
-	inNamespace := []string{"netns", "exec", s.lab.Namespace(nodeSites[i]), s.Binary}
-	return s.Run(s.t, s.ctx, "", "ip", slices.Concat(inNamespace, strings.Fields(command), []string{"--dir", s.Daemons[i].Dir}, args)...)
-}
-
-// dial connects to a port of Postfix from its own machine.
-func (s *remoteSetup) dial(port string) (conn net.Conn) {
-	s.t.Helper()
-	eventually(s.t, s.ctx, "port "+port, func() (err error) {
-		conn, err = s.lab.Dial(postfixSite, net.JoinHostPort(s.lab.Address(postfixSite), port), time.Minute)
-		return err
-	})
-	return conn
-}
-
-func (s *remoteSetup) send(conn net.Conn, attachmentSize int) {
-	s.t.Helper()
-	client := gosmtp.NewClient(conn)
-	defer client.Close()
-	check(s.t, client.Auth(sasl.NewPlainClient("", remoteSender, s.dovecot.Password)))
-	message := compose(remoteSender, files{"plan.pdf": random(attachmentSize)})
-	check(s.t, client.SendMail(remoteSender, []string{recipient}, bytes.NewReader(message)))
-}
-
-// waitForLinkedMessages makes Postfix retry what the nodes defer, for example during an election.
-func (s *remoteSetup) waitForLinkedMessages(want int) {
-	s.t.Helper()
-	postqueue := daemon.Program(s.t, "postfix", "postqueue")
-	eventually(s.t, s.ctx, "a message with a link", func() error {
-		if deferred, _ := filepath.Glob(filepath.Join(s.postfix.dir, "queue/deferred/*/*")); len(deferred) > 0 {
-			run(s.t, s.ctx, "", postqueue, "-c", filepath.Join(s.postfix.dir, "conf"), "-f")
-		}
-		linked := slices.DeleteFunc(s.Mail.Messages(), func(m testnet.ReceivedMessage) bool {
-			return m.To[0] != recipient || len(testnet.Links(m.Data)) == 0
+	s.run("local proxy", func(s *remoteSetup) {
+		dir := filepath.Join(daemon.TempDir(s.t), "valise")
+		s.shell("install -d -g postfix -m 2750 " + dir)
+		s.setFilters(node.Filter{
+			Listen: "unix:" + dir + "/out", Protocol: "smtp", Direction: "out", Login: "received", NextHop: "127.0.0.1:10026",
 		})
-		return wantCount(linked, want)
+		s.startPostfix(nodeSites[0], s.valise(0, "config postfix"), nil)
+		s.checkPorts()
 	})
+	s.run("remote incoming filter", testRemoteIncomingFilter)
+	s.run("remote SMTP filter", testRemoteSMTPFilter) // the last, because it kills nodes
+}
+
+func testRemoteSMTPFilter(s *remoteSetup) {
+	s.setFilters(s.remoteFilter("smtp"))
+	// These settings are meant for mail that leaves the organisation.
+	s.startPostfix(mailSite, s.printedPostfixSettings("smtp"), map[string]string{
+		"smtp_header_checks":   "regexp:{ {/^Received:.*Authenticated sender/ IGNORE} }",
+		"smtp_tls_wrappermode": "yes",
+		"smtp_fallback_relay":  "[127.0.0.1]:25",
+	})
+	s.checkPorts()
+	s.wantOnlyNodesToRelay()
+	s.wantDelivered(s.sendAndInterrupt(func() { s.KillNodes(0) }))
+
+	s.KillNodes(1, 2)
+	s.send(s.dial("587"), 300<<10)
+	eventually(s.t, s.ctx, "the message to wait for the nodes, instead of going to the fallback relay", func() error {
+		queue := run(s.t, s.ctx, "", daemon.Program(s.t, "postfix", "postqueue"), "-c", filepath.Join(s.postfix.dir, "conf"), "-j")
+		if !strings.Contains(queue, "25025: Connection refused") {
+			return fmt.Errorf("the queue has %s", queue)
+		}
+		return nil
+	})
+}
+
+func testRemoteIncomingFilter(s *remoteSetup) {
+	incoming := s.remoteFilter("lmtp")
+	incoming.Listen = "0.0.0.0:25024"
+	incoming.Direction = "in"
+	incoming.Login = ""
+	incoming.NextHop = "lmtp:" + s.lab.Address(mailSite) + ":24"
+	s.setFilters(s.remoteFilter("lmtp"), incoming)
+
+	dovecotConf, postfixConf, _ := strings.Cut(s.valise(0, "config dovecot"), "# Postfix's main.cf\n")
+	mainConf, masterConf, _ := strings.Cut(postfixConf, "# Postfix's master.cf\n")
+	inbox := s.startRemoteDovecot(dovecotConf)
+	_, transport, _ := strings.Cut(strings.TrimSpace(mainConf), "virtual_transport = ")
+	s.startPostfix(mailSite, masterConf, map[string]string{
+		"virtual_transport": transport, "virtual_mailbox_domains": "example.org", "virtual_mailbox_maps": "static:x",
+	})
+
+	s.wantDefaultLimitAtPort25()
+	client := gosmtp.NewClient(s.dial("25"))
+	defer client.Close()
+	message := compose(recipient, files{"plan.pdf": random(300 << 10)})
+	check(s.t, client.SendMail(recipient, []string{remoteSender}, bytes.NewReader(message)))
+	var delivered []string
+	eventually(s.t, s.ctx, "the message in Dovecot's mailbox", func() error {
+		s.retryDeferred()
+		delivered, _ = filepath.Glob(filepath.Join(inbox, "new", "*"))
+		if len(delivered) == 0 {
+			return errors.New("it is empty")
+		}
+		return nil
+	})
+	data, err := os.ReadFile(delivered[0])
+	check(s.t, err)
+	if len(testnet.Links(data)) == 0 {
+		s.t.Errorf("the message has no link:\n%.2000s", data)
+	}
+}
+
+// startRemoteDovecot starts Dovecot at mailSite, with settings appended to its configuration. It returns the maildir that gets
+// all mail.
+func (s *remoteSetup) startRemoteDovecot(settings string) (maildir string) {
+	dir := daemon.TempDir(s.t)
+	maildir = filepath.Join(dir, "mail")
+	s.shell("install -d -o nobody " + maildir)
+	conf := filepath.Join(dir, "dovecot.conf")
+	check(s.t, os.WriteFile(conf, fmt.Appendf(nil, `
+base_dir = %[1]s/run
+state_dir = %[1]s/state
+log_path = /dev/stderr
+protocols =
+ssl_cert = <%[2]s.pem
+ssl_key = <%[2]s.key
+mail_location = maildir:%[3]s
+passdb {
+ driver = static
+}
+userdb {
+ driver = static
+ args = uid=nobody gid=nogroup allow_all_users=yes
+}
+%[4]s`, dir, filepath.Join(s.certs, mailSite), maildir, settings), 0o644))
+	program := daemon.Program(s.t, "dovecot-lmtpd", "dovecot")
+	daemon.Serve(s.t, nil, "ip", "netns", "exec", s.lab.Namespace(mailSite), program, "-F", "-c", conf)
+	return maildir
+}
+
+// checkPorts checks that ports 465 and 587 are filtered, and that only they accept large messages.
+func (s *remoteSetup) checkPorts() {
+	s.t.Helper()
+	s.wantDefaultLimitAtPort25()
+	s.wantDelivered(s.send(tls.Client(s.dial("465"), &tls.Config{InsecureSkipVerify: true}), postfixSizeLimit))
+	s.wantDelivered(s.send(s.dial("587"), 300<<10))
+}
+
+func (s *remoteSetup) wantDefaultLimitAtPort25() {
+	s.t.Helper()
+	client := gosmtp.NewClient(s.dial("25"))
+	if limit, _ := client.MaxMessageSize(); limit != postfixSizeLimit {
+		s.t.Errorf("port 25 accepts %d bytes, want %d", limit, postfixSizeLimit)
+	}
+	check(s.t, client.Quit())
+}
+
+func (s *remoteSetup) wantOnlyNodesToRelay() {
+	s.t.Helper()
+	client, err := gosmtp.NewClientStartTLS(s.dial("10026"), &tls.Config{InsecureSkipVerify: true})
+	check(s.t, err)
+	defer client.Close()
+	err = client.SendMail(remoteSender, []string{recipient}, bytes.NewReader(compose(remoteSender, nil)))
+	if !strings.Contains(fmt.Sprint(err), "Access denied") {
+		s.t.Errorf("a machine that is not a node relays through port 10026: got %v", err)
+	}
+}
+
+// sendAndInterrupt submits a large message, and calls interrupt when Postfix has passed its beginning to a node.
+func (s *remoteSetup) sendAndInterrupt(interrupt func()) sentMail {
+	s.t.Helper()
+	const size, beginning = 12 << 20, 2 << 20
+	s.lab.SetLink(s.t, mailSite, netlab.Link{Up: 20 * netlab.Mbit})
+	defer s.lab.SetLink(s.t, mailSite, netlab.Link{})
+
+	before := s.lab.Sent(mailSite)
+	sent := s.send(s.dial("587"), size)
+	eventually(s.t, s.ctx, "the beginning of the transfer", func() error {
+		if passed := s.lab.Sent(mailSite) - before; passed < beginning {
+			return fmt.Errorf("only %d bytes have been sent", passed)
+		}
+		return nil
+	})
+	interrupt()
+	return sent
 }
 
 // notices returns the notices about the quota.
@@ -208,11 +208,4 @@ func (s *remoteSetup) notices() []testnet.ReceivedMessage {
 	return slices.DeleteFunc(s.Mail.Messages(), func(m testnet.ReceivedMessage) bool {
 		return m.To[0] != remoteSender || !bytes.Contains(m.Data, []byte("Its attachments do not fit"))
 	})
-}
-
-func wantCount(messages []testnet.ReceivedMessage, want int) error {
-	if len(messages) != want {
-		return fmt.Errorf("got %d messages, want %d", len(messages), want)
-	}
-	return nil
 }
