@@ -14,18 +14,9 @@ import (
 )
 
 func TestCommandsSayThatAnOldServerNeedsAnUpgrade(t *testing.T) {
-	// The server offers a login, and knows no route of the API.
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		site := "http://" + r.Host
-		var response any = credentials.Site{
-			Issuer: site, Authorize: site, Token: site, Device: site, Revoke: site, UserInfo: site,
-		}
-		if !strings.HasPrefix(r.URL.Path, "/.well-known/") {
-			response = api.Problem{Status: http.StatusNotFound, Detail: "not found"}
-			w.Header().Set("Content-Type", "application/problem+json")
-			w.WriteHeader(http.StatusNotFound)
-		}
-		_ = json.NewEncoder(w).Encode(response)
+		w.Header().Set(api.ReleaseHeader, "0.5.0")
+		http.NotFound(w, r)
 	}))
 	defer server.Close()
 
@@ -37,7 +28,7 @@ func TestCommandsSayThatAnOldServerNeedsAnUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, line := range []string{"login --no-browser " + server.URL, "search plan"} {
+	for _, line := range []string{"ls", "search plan"} {
 		var stdout, stderr strings.Builder
 		code := newProgram().Run(t.Context(), strings.Fields(line), strings.NewReader(""), &stdout, &stderr)
 		if code != 1 || !strings.Contains(stderr.String(), "the server needs an upgrade") {
