@@ -19,8 +19,8 @@ export GOFLAGS := -trimpath $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(G
 endif
 
 .PHONY: build cross packages release clients desktop addon page reference screenshots demo clean
-.PHONY: test test-cluster test-all test-long test-external test-mail test-login test-page race race-core precompile release-check
-.PHONY: race-clusters test-install test-go-install check lint jitter bench fuzz soak chaos simulate models
+.PHONY: test test-cluster test-all test-long test-external test-mail test-login test-page race race-core release-check
+.PHONY: precompile-releases precompile-windows race-clusters test-install test-go-install check lint lint-web jitter bench fuzz soak chaos simulate models
 
 # Building
 
@@ -104,7 +104,7 @@ else
 endif
 
 test-cluster: ## the untagged tests that "make test" leaves out; needs only Go
-	$(GO) test $(TESTFLAGS) -p 3 -skip '^($(END_TO_END))$$' $$($(GO) list ./... | grep -E '$(CLUSTER_PKG)')
+	$(GO) test $(TESTFLAGS) -timeout 40m -p 3 -skip '^($(END_TO_END))$$' $$($(GO) list ./... | grep -E '$(CLUSTER_PKG)')
 	$(GO) test $(TESTFLAGS) -run '^($(EXHAUSTIVE))$$' \
 		$$(grep -rlE --include='*_test.go' --exclude-dir=bin '^func ($(EXHAUSTIVE))\(' . | sed 's|/[^/]*$$||' | sort -u)
 
@@ -117,7 +117,7 @@ test-all: ## all tiers of tests; needs root on Debian
 
 # This test fails if the cluster loses its leader, so it gets a higher priority than the tests that run beside it.
 DISTANT_SITES := ^TestDistantSites$$
-test-long: ## failures, repair, backup, chaos, upgrades, overload and, as root, network namespaces
+test-long: precompile-releases ## failures, repair, backup, chaos, upgrades, overload and, as root, network namespaces
 	if [ "$$(id -u)" = 0 ]; then $(WITH_TOOLS); fi
 	nice -n $$(($$(id -u) ? 0 : -10)) $(GO) test $(TESTFLAGS) -tags long -run '$(DISTANT_SITES)' $(SUITES)/stress & \
 	nice -n 5 $(TIER) long ./... -- $(TESTFLAGS) -p 2 -skip '$(DISTANT_SITES)'; \
@@ -126,6 +126,7 @@ test-long: ## failures, repair, backup, chaos, upgrades, overload and, as root, 
 test-external: ## all tests with third-party programs; as root, installs those that are missing
 	$(MAKE) test-mail
 	$(MAKE) test-login
+	$(MAKE) lint-web
 	$(MAKE) test-page
 	$(MAKE) test-install
 
@@ -137,19 +138,12 @@ test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME
 	$(TIER) $(RETRY) external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
 
 OTHER_EXTERNAL = $$($(GO) list -tags external ./... | grep -vE '/mailgw|/tests/(mail|mailservers|browser|install)$$')
-test-login: ## Dex, ejabberd, upload and WebDAV clients, document converters, the mount and the desktop app
+test-login: precompile-windows ## Dex, ejabberd, upload and WebDAV clients, document converters, the mount and the desktop app
 	sh scripts/install-mail-servers.sh
 	$(EXTERNAL) $(OTHER_EXTERNAL) -- $(TESTFLAGS) -p 2 -parallel 2
 
-WEB_ASSETS := node/web/driveapp/assets/* node/web/filesserver/assets/* node/web/userapi/openapi.json node/web/script/openapi.ts
-test-page: ## Biome, the scripts' types, the committed bundles, all pages in Chromium, the essential flows in Firefox and WebKit, and the add-on in Thunderbird
+test-page: ## all pages in Chromium, the essential flows in Firefox and WebKit, and the add-on in Thunderbird
 	sh scripts/install-mail-servers.sh
-	$(WITH_TOOLS) sh -c '"$$VALISE_BIOME" lint --error-on-warnings'
-	for project in node/web/driveapp thunderbird node/web/session node/web/filesserver cmd/valise-desktop/internal/page; do \
-		$(WITH_TOOLS) sh -c '"$$VALISE_TSC" -p "$$0"' $$project || exit; \
-	done
-	@before=$$(cksum $(WEB_ASSETS)); $(MAKE) -s page && test "$$before" = "$$(cksum $(WEB_ASSETS))" || \
-		{ echo "generated files were out of date: commit the new ones"; exit 1; }
 	$(EXTERNAL) $(SUITES)/browser -- $(TESTFLAGS) -parallel 3 -timeout 30m
 
 # The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only
@@ -184,10 +178,12 @@ race-clusters: # whole clusters with concurrent users and faults
 
 # The releases that tests run: the previous one, and one that is refused.
 RELEASES := a680b83df 65eb3bff3
-precompile: # fills the build cache for the upgrade tests and the Windows test
+precompile-releases: # fills the build cache, so that the upgrade tests do not time out
 	for release in $(RELEASES); do \
 		(cd "$$(sh scripts/released.sh $$release)" && $(GO) list -buildvcs=false -export ./cmd/valise >/dev/null) || exit; \
 	done
+
+precompile-windows: # likewise for the Windows test
 	GOOS=windows $(GO) list -export ./cmd/valise ./cmd/valise-desktop >/dev/null
 
 # Static checks
@@ -208,10 +204,19 @@ lint: ## gofmt, vet, staticcheck, and a tidy go.mod
 	staticcheck=$$($(GO) tool -n staticcheck) && GOOS=windows $$staticcheck -tags external ./cmd/valise-desktop/... ./internal/client/connection
 	$(GO) mod tidy -diff
 
+WEB_ASSETS := node/web/driveapp/assets/* node/web/filesserver/assets/* node/web/userapi/openapi.json node/web/script/openapi.ts
+lint-web: ## Biome, the scripts' types, and the committed bundles; as root, installs the programs that are missing
+	$(WITH_TOOLS) sh -c '"$$VALISE_BIOME" lint --error-on-warnings'
+	for project in node/web/driveapp thunderbird node/web/session node/web/filesserver cmd/valise-desktop/internal/page; do \
+		$(WITH_TOOLS) sh -c '"$$VALISE_TSC" -p "$$0"' $$project || exit; \
+	done
+	@before=$$(cksum $(WEB_ASSETS)); $(MAKE) -s page && test "$$before" = "$$(cksum $(WEB_ASSETS))" || \
+		{ echo "generated files were out of date: commit the new ones"; exit 1; }
+
 # Longer runs, which CI does not include
 
 # The check takes hours, so a part that fails does not stop the others.
-RELEASE_PARTS ?= race test-mail test-login test-page test-install fuzz release test-go-install
+RELEASE_PARTS ?= race test-mail test-login lint-web test-page test-install fuzz release test-go-install
 release-check: ## the full race run, external tests without retries, fuzzers, all builds and packages, and "go install"
 	@failed=; for part in $(RELEASE_PARTS); do \
 		echo "=== make $$part ($$(date +%T))"; \

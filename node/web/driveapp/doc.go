@@ -16,7 +16,7 @@
 // # The script
 //
 // The script directory holds TypeScript without any library. "make page" bundles it and the style directory into
-// assets. The bundle is committed, so that "go build" needs no other tools, and "make test-page" fails if it is out of
+// assets. The bundle is committed, so that "go build" needs no other tools, and "make lint-web" fails if it is out of
 // date. It targets Chromium 116, Firefox 125 and Safari 16.4. The tests use Chromium, and the essential flows also run
 // in Firefox and WebKitGTK.
 //
