@@ -135,7 +135,8 @@ func (c *Client) Scan(ctx context.Context, f File) (Verdict, error) {
 		return Verdict{}, noVerdict(ctx, replyErr)
 	}
 	verdict := r.verdict(body)
-	if verdict == (Verdict{}) && c.TextOnly && !body.plain.holds {
+	isPassed := !r.isUnscanned && verdict.Blocked == "" // such a scanner may pass another format before it has all arrived
+	if isPassed && c.TextOnly && !body.plain.holds {
 		verdict.Unscanned = "the scanner reads only plain text"
 	}
 	return verdict, nil
