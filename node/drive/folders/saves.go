@@ -70,6 +70,31 @@ func (tx *Tx) FindDeparted(folder Item, name string, began time.Time) (d Departe
 	return d, found, err
 }
 
+// InterruptsSave reports whether a file was created at the name of a document that the caller has set aside and is still saving.
+// A file that has been shared since is a document of its own.
+func (tx *Tx) InterruptsSave(folder, file Item, began time.Time) (bool, error) {
+	departure, found, err := drivetree.LoadDeparture(tx, folder.Resource, file.Name, tx.Now)
+	if err != nil || !found || departure.Deleted || departure.IsBack || !tx.continues(departure, began) {
+		return false, err
+	}
+	if departure.File == file.entry.ID || file.Created.Before(departure.At) || !file.Movable {
+		return false, nil
+	}
+	isShared, err := tx.WasEverShared(file)
+	if err != nil || isShared {
+		return false, err
+	}
+
+	document, err := tx.Find(string(departure.File))
+	if errors.Is(err, drivetree.ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return tx.isStillAway(Departed{Item: document, Departure: departure, folder: folder, name: file.Name})
+}
+
 // continues reports whether a request that began at a given time belongs to the save that a departure has started.
 func (tx *Tx) continues(departure drivetree.Departure, began time.Time) bool {
 	isLate := began.Sub(departure.At) > savenames.MaxSaveTime

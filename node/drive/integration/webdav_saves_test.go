@@ -235,6 +235,34 @@ func TestWebDAVDocumentStaysWholeUntilItsContentArrives(t *testing.T) {
 			d.dav.WantContent(files[1], "Bob's")
 		}
 	}
+	cat := nodetest.NewEmployee(t, n, "cat")
+	interruptSave := func(d *davDocument) api.DriveEntry {
+		nodetest.ShareFolder(d.t, d.ann.Client, api.ShareFolderRequest{Folder: d.folder, Members: []api.FolderMember{member(cat, "write")}})
+		d.play("MOVE plan.txt plan.txt~", "", nil)
+		return cat.Save(d.folder, "plan.txt", "Cat's")
+	}
+	tests["a file that has taken the name meanwhile becomes a conflict copy"] = func(d *davDocument) {
+		d.dav.WantContent("Legal/plan.txt", "first")
+		interruptSave(d)
+		d.play("PUT plan.txt", "second", nil)
+		d.wantSaved("second")
+		nodetest.WantServed(d.t, d.link, "second")
+		d.dav.WantContent("Legal/plan.txt~", "first")
+		files := d.dav.List("Legal")
+		nodetest.WantEqual(d.t, "the number of entries", len(files), 4)
+		d.dav.WantContent(files[1], "Cat's")
+	}
+	tests["unless the device has read that file"] = func(d *davDocument) {
+		interruptSave(d)
+		d.dav.WantContent("Legal/plan.txt", "Cat's")
+		d.play("PUT plan.txt", "other", nil)
+		d.wantNothingInherited()
+	}
+	tests["or it has a link of its own"] = func(d *davDocument) {
+		d.ann.NewLink(interruptSave(d).ID, api.Terms{})
+		d.play("PUT plan.txt", "other", nil)
+		d.wantNothingInherited()
+	}
 	tests["late content may be another document"] = func(d *davDocument) {
 		d.play(onRclone, "", nil)
 		advance(62 * time.Second)

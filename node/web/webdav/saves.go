@@ -6,8 +6,10 @@ import (
 
 	"github.com/valise-mail/valise/internal/client/foldersync/ignore"
 	"github.com/valise-mail/valise/internal/client/foldersync/savenames"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/folders"
+	"github.com/valise-mail/valise/node/links/linkstate"
 )
 
 // This file recognises the saves that take several requests. A DELETE, or a MOVE to a backup's name, records the file's
@@ -102,20 +104,50 @@ func (r *request) finishSave(tx *folders.Tx, file resource) error {
 	return tx.FinishSave(folder, file.Item, r.began)
 }
 
+// freeNameForSave renames a file that has taken a document's name during its save, so that it becomes a conflict copy. A device
+// that has read that file means to overwrite it. It returns what is at the name afterwards.
+func (r *request) freeNameForSave(tx *folders.Tx, at resource) (resource, error) {
+	folder, noFolder := at.parent()
+	if !at.exists || noFolder != nil {
+		return at, nil
+	}
+	interrupts, err := tx.InterruptsSave(folder, at.Item, r.began)
+	if err != nil || !interrupts {
+		return at, err
+	}
+	aware, err := r.awarenessOf(tx, at)
+	if err != nil || aware == drivetree.UpToDate {
+		return at, err
+	}
+
+	name := linkstate.ConflictCopyName(at.Name, tx.Now)
+	name = drivetree.FreeName(tx, folder.Resource.Drive, folder.Resource.ID, name)
+	if _, err := tx.Step(api.DriveStep{Move: at.ID, In: folder.ID, Name: name}); err != nil {
+		return at, err
+	}
+	at.Item = folders.Item{}
+	at.exists = false
+	return at, nil
+}
+
 // ResumeSave implements folders.ResumingGuard.
 func (p *putGuard) ResumeSave(tx *folders.Tx, cid string) (folders.Item, bool, error) {
 	p.resumed = resource{}
 	if p.isAddOnly() {
 		return folders.Item{}, false, nil
 	}
-	if p.previous.exists {
-		return folders.Item{}, false, p.finishSave(tx, p.previous)
+	at, err := p.freeNameForSave(tx, p.previous)
+	if err != nil {
+		return folders.Item{}, false, err
 	}
-	d, found, err := findDeparted(tx, p.previous, p.began)
+	if at.exists {
+		return folders.Item{}, false, p.finishSave(tx, at)
+	}
+	d, found, err := findDeparted(tx, at, p.began)
 	if err != nil || !found {
 		return folders.Item{}, false, err
 	}
-	p.resumed, err = p.bringBack(tx, p.previous, d, cid)
+	p.resumed, err = p.bringBack(tx, at, d, cid)
 	if err != nil {
 		return folders.Item{}, false, err
 	}
