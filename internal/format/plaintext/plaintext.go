@@ -30,7 +30,7 @@ var charsets = [][2]string{
 
 const (
 	sampleSize = 8 << 10 // bytes; the detector reads no more for most character sets
-	sampleLead = 256     // bytes of the sample before the first character that needs decoding
+	sampleLead = 256     // bytes of a line before its first character that needs decoding
 
 	iso2022Escape = "\x1b$" // ISO-2022-JP has only seven bits, so it is also valid UTF-8
 )
@@ -46,9 +46,7 @@ func Decode(data []byte) (text []byte, charset string) {
 		return bytes.TrimPrefix(data, []byte("\ufeff")), charset
 	}
 
-	first := slices.IndexFunc(data, func(b byte) bool { return b >= utf8.RuneSelf || b == iso2022Escape[0] })
-	sample := data[max(0, first-sampleLead):]
-	results, _ := chardet.NewTextDetector().DetectAll(sample[:min(len(sample), sampleSize)]) // it fails if there are none
+	results, _ := chardet.NewTextDetector().DetectAll(sampleOf(data)) // it fails if there are none
 
 	confidence := 0
 	for _, row := range charsets {
@@ -60,6 +58,23 @@ func Decode(data []byte) (text []byte, charset string) {
 	}
 	text, _ = DecodeAs(data, charset) // the name is valid
 	return text, charset
+}
+
+// sampleOf returns the first lines that need decoding. The others are the same in every character set, and are often in
+// another language.
+func sampleOf(data []byte) (sample []byte) {
+	for line := range bytes.Lines(data) {
+		first := slices.IndexFunc(line, func(b byte) bool { return b >= utf8.RuneSelf || b == iso2022Escape[0] })
+		if first < 0 {
+			continue
+		}
+		line = line[max(0, first-sampleLead):]
+		sample = append(sample, line[:min(len(line), sampleSize-len(sample))]...)
+		if len(sample) == sampleSize {
+			break
+		}
+	}
+	return sample
 }
 
 // DecodeAs is like Decode for a declared character set, which a byte order mark overrides. It fails if the name is not

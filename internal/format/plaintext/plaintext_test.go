@@ -25,6 +25,8 @@ func TestCharacterSetIsDetected(t *testing.T) {
 		"Договор аренды подписан в пятницу.":                                               "windows-1251",
 		"Są to pieniądze, które nie zostały jeszcze wypłacone":                             "windows-1250",
 		"id,name,city\r\n" + strings.Repeat("1,张伟,北京市\r\n", 5):                             "utf-8 gbk",
+		"Nombre;Ciudad;Importe\r\nMuñoz Ibáñez;Logroño;120\r\nJosé Peña;A Coruña;300\r\n":  "windows-1252",
+		"Są to pieniądze,\r\n" + ascii + "które nie zostały jeszcze wypłacone":             "windows-1250",
 		"\x1b[31mMüller\x1b(B": "utf-8",
 	} {
 		for name := range strings.FieldsSeq(charsets) {
