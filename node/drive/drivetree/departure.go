@@ -37,7 +37,6 @@ type Departure struct {
 	CID       string         `cbor:"5,keyasint"`           // of the file's newest version at that time
 	Awareness Awareness      `cbor:"6,keyasint,omitempty"` // whether the client had that version
 	Locks     []DepartedLock `cbor:"7,keyasint,omitempty"` // those of the client's user
-	IsBack    bool           `cbor:"8,keyasint,omitempty"` // the file has its name again, but not yet its new content
 	replication.Unknown
 }
 

@@ -74,7 +74,7 @@ func (tx *Tx) FindDeparted(folder Item, name string, began time.Time) (d Departe
 // A file that has been shared since is a document of its own.
 func (tx *Tx) InterruptsSave(folder, file Item, began time.Time) (bool, error) {
 	departure, found, err := drivetree.LoadDeparture(tx, folder.Resource, file.Name, tx.Now)
-	if err != nil || !found || departure.Deleted || departure.IsBack || !tx.continues(departure, began) {
+	if err != nil || !found || departure.Deleted || !tx.continues(departure, began) {
 		return false, err
 	}
 	if departure.File == file.entry.ID || file.Created.Before(departure.At) || !file.Movable {
@@ -150,30 +150,18 @@ func (tx *Tx) BringBack(d Departed) (Item, error) {
 	return document, tx.leaveBackup(d)
 }
 
-// BringBackUnsaved returns a document that was set aside to its name, although its new content has not arrived. FinishSave must
-// precede the next version.
+// BringBackUnsaved returns a document to its name when its backup is deleted before its new content has arrived. Its live links
+// are pinned, as after any deletion, because the client believes that the name is free.
 func (tx *Tx) BringBackUnsaved(d Departed) error {
 	actor := drivetx.ActorOf(tx, tx.caller, tx.Now)
+	tx.ForgetDeparture(d)
 	if _, err := filerecords.Move(tx, d.entry.Drive, d.entry.ID, d.folder.Resource.ID, d.name, actor); err != nil {
 		return err
 	}
-	d.Departure.IsBack = true
-	drivetree.PutDeparture(tx, d.folder.Resource, d.name, d.Departure)
-	return tx.CarryLocks(d, d.Departure.CID)
-}
-
-// FinishSave is called before a file in a folder gets a version. If BringBackUnsaved has returned that file, and the version is not
-// the one that it waits for, its live links are pinned, because the client believes that the name is free.
-func (tx *Tx) FinishSave(folder, file Item, began time.Time) error {
-	departure, _, err := drivetree.LoadDeparture(tx, folder.Resource, file.Name, tx.Now)
-	if err != nil || !departure.IsBack || departure.File != file.entry.ID {
+	if err := filerecords.PinBeforeReuse(tx, d.entry.ID, actor); err != nil {
 		return err
 	}
-	drivetree.DeleteDeparture(tx, folder.Resource, file.Name)
-	if tx.continues(departure, began) {
-		return nil
-	}
-	return filerecords.PinBeforeReuse(tx, file.entry.ID, drivetx.ActorOf(tx, tx.caller, tx.Now))
+	return tx.CarryLocks(d, d.Departure.CID)
 }
 
 // leaveBackup puts a copy of a document where it was set aside. The WebDAV locks that were taken there pass to the copy.

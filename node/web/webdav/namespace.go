@@ -292,9 +292,6 @@ func (t *transfer) replaceFile(tx *folders.Tx, source, dest resource) error {
 	if err := t.checkLocks(tx, dest, locksFor(tx, dest)); err != nil {
 		return err
 	}
-	if err := t.finishSave(tx, dest); err != nil {
-		return err
-	}
 	replace := t.addVersion
 	if t.isUnwritten {
 		replace = t.awaitContent

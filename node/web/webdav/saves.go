@@ -95,15 +95,6 @@ func (r *request) keepUnsaved(tx *folders.Tx, res resource) (isKept bool, err er
 	return true, tx.BringBackUnsaved(d)
 }
 
-// finishSave must be called before an existing file gets a version.
-func (r *request) finishSave(tx *folders.Tx, file resource) error {
-	folder, err := file.parent()
-	if err != nil {
-		return err
-	}
-	return tx.FinishSave(folder, file.Item, r.began)
-}
-
 // freeNameForSave renames a file that has taken a document's name during its save, so that it becomes a conflict copy. A device
 // that has read that file means to overwrite it. It returns what is at the name afterwards.
 func (r *request) freeNameForSave(tx *folders.Tx, at resource) (resource, error) {
@@ -139,9 +130,6 @@ func (p *putGuard) ResumeSave(tx *folders.Tx, cid string) (folders.Item, bool, e
 	at, err := p.freeNameForSave(tx, p.previous)
 	if err != nil {
 		return folders.Item{}, false, err
-	}
-	if at.exists {
-		return folders.Item{}, false, p.finishSave(tx, at)
 	}
 	d, found, err := findDeparted(tx, at, p.began)
 	if err != nil || !found {

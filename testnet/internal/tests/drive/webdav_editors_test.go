@@ -63,15 +63,17 @@ func TestEditorsSaveOnWebDAVMounts(t *testing.T) {
 	client := clustertest.DriveClients(t, ctx, cluster, user)[0]
 	office := apptest.StartLibreOffice(t)
 
+	vim := func(path, command string) {
+		// The default of backupskip would exempt the test's folder.
+		cmd := exec.CommandContext(ctx, "vim.tiny", "-u", "NONE", "-N", "-es",
+			"-c", "set backupskip= backupcopy=no writebackup", "-c", command, "-c", "wq", path)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("vim: %v\n%s", err, out)
+		}
+	}
 	editors := map[string]func(path string){
-		"vim.rtf": func(path string) {
-			// The default of backupskip would exempt the test's folder.
-			cmd := exec.CommandContext(ctx, "vim.tiny", "-u", "NONE", "-N", "-es",
-				"-c", "set backupskip= backupcopy=no writebackup", "-c", "%s/first/second/", "-c", "wq", path)
-			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Fatalf("vim: %v\n%s", err, out)
-			}
-		},
+		"vim.rtf":     func(path string) { vim(path, "%s/first/second/") },
+		"emptied.rtf": func(path string) { vim(path, "%d") },
 		"office.rtf": func(path string) {
 			office("open file://"+path, "first")
 			office("save second", "done")
@@ -97,15 +99,25 @@ func TestEditorsSaveOnWebDAVMounts(t *testing.T) {
 	}
 
 	isSaved := func(d document) bool {
+		saved, err := client.Find(ctx, d.path)
+		isUploaded := err == nil && saved.Size != int64(len(original))
 		served := clustertest.Get(t, ctx, cluster, 0, d.link, nil)
-		if !strings.Contains(served.Body, "second") {
-			if served.Status < http.StatusBadRequest && served.Body != original {
-				t.Fatalf("%s: during the save, the link serves %q", d.path, served.Body)
-			}
+		isEmptied := strings.HasSuffix(d.path, "/emptied.rtf")
+		isNew := strings.Contains(served.Body, "second") || isEmptied && served.Body == ""
+		if served.Status < http.StatusBadRequest && served.Body != original && !isNew {
+			t.Fatalf("%s: during the save, the link serves %q", d.path, served.Body)
+		}
+		if !isUploaded {
 			return false
 		}
-		if saved := must.Value[api.DriveEntry](t)(client.Find(ctx, d.path)); saved.ID != d.id {
+
+		if saved.ID != d.id {
 			t.Errorf("%s: the ID has changed from %s to %s", d.path, d.id, saved.ID)
+		}
+		// rclone passes on the deletion of Vim's backup before the upload, and a deletion pins links.
+		isPinned := strings.HasPrefix(d.path, "rclone/") && d.path != "rclone/office.rtf"
+		if served.Status != http.StatusOK || isNew == isPinned {
+			t.Errorf("%s: after the save, the link has status %d, and serves %q", d.path, served.Status, served.Body)
 		}
 		return true
 	}
@@ -113,7 +125,7 @@ func TestEditorsSaveOnWebDAVMounts(t *testing.T) {
 	defer cancel()
 	for len(documents) > 0 {
 		if !clustertest.Sleep(deadline, 200*time.Millisecond) {
-			t.Fatalf("these saves have not reached their links: %v", documents)
+			t.Fatalf("these saves have not arrived: %v", documents)
 		}
 		documents = slices.DeleteFunc(documents, isSaved)
 	}
