@@ -11,7 +11,7 @@ const (
 	PinnedAsMailed      PinCause = "mailed"     // the file is a working document, or is in several messages
 	PinnedByOthersSave  PinCause = "other_user" // someone else has saved the file
 	PinnedByOlder       PinCause = "restored"   // content from before the link has become the newest version
-	PinnedByRecreation  PinCause = "recreated"  // another file has taken its name while sync was not running
+	PinnedByRecreation  PinCause = "recreated"  // another file may have taken its name
 	PinnedByLostAccess  PinCause = "no_access"  // the link's owner can no longer open the file
 	ClosedByOtherEditor PinCause = "moved"      // the folder has moved to other editors
 )

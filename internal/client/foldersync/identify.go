@@ -76,9 +76,10 @@ func (s *scanner) scanFile(existing syncItem, file arrival) {
 	}
 }
 
-// newFile returns the item of a file that has no predecessor. It can still be joined with one whose deletion is pending.
+// newFile returns the item of a file that has no predecessor. It can still be joined with one whose deletion is pending, for
+// example if its folder was replaced. That is no save, so it must not reach the live links.
 func (s *scanner) newFile() syncItem {
-	return syncItem{ID: s.NewID(), Disk: reconcile.Disk{Recreated: !s.hasScanned}}
+	return syncItem{ID: s.NewID(), Disk: reconcile.Disk{Recreated: true}}
 }
 
 // holderOf returns the file of which an arrival at a place is a new version, unless that file has been renamed.

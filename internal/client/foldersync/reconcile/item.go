@@ -90,7 +90,7 @@ type Disk struct {
 	RoutineDeletion bool   // its deletion is a program's housekeeping, and needs no confirmation
 	MovedOnto       ID     // the file whose name it has taken; that file counts as edited, and this one as deleted
 	IsSuccessor     bool   // another item may have been MovedOnto this one
-	Recreated       bool   // this file appeared while the client was stopped, and has not been synced yet
+	Recreated       bool   // this file is not known to be a save of an earlier one, and has not been synced yet
 	ViewOnly        bool   // it was made read-only because the user may only view it
 	Departure       Departure
 	// Ambiguous means that a new file may be this one under another name, but the file system cannot confirm it.

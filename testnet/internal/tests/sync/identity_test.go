@@ -67,6 +67,15 @@ func TestLinksFollowRenamesAndSaves(t *testing.T) {
 		"moved and saved while stopped":   stopped("mv a d/a; mv d/a d/a.old; echo 4 >d/a; echo 3 >a", "a=3 d/ d/a.old=1 d/a=4 d/b=2", "1"),
 		"saved while stopped":             stopped("mv a a.bak; echo 4 >a.odt; echo 3 >a", "a.bak=1 a.odt=4 a=3 d/ d/b=2", "1"),
 
+		"its folder replaced": func(_ *testing.T, client, peer *syncClient) {
+			expectServed := client.link("d/b")
+			client.configure(foldersync.Settings{Paused: true})
+			client.sh("mv d ../archive; mkdir d; echo 3 >d/b")
+			client.configure(foldersync.Settings{})
+			expectBoth(client, peer, "a=1 d/ d/b=3")
+			expectServed("2")
+		},
+
 		"renamed while offline": func(_ *testing.T, client, peer *syncClient) {
 			expectServed := client.link("a")
 			client.Disconnect()
