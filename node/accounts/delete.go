@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -15,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/node/cluster/operator"
 	"github.com/valise-mail/valise/node/directory/provisioning"
 	"github.com/valise-mail/valise/node/drive/drivetree"
+	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/retention"
 	"github.com/valise-mail/valise/node/storage/blobs"
@@ -203,9 +205,23 @@ func (a Admin) deletionProgress(id authz.AccountID) (progress api.AccountDeletio
 		if err != nil {
 			return err
 		}
+		progress.Locks, err = othersLocksIn(tx, id, now)
+		if err != nil {
+			return err
+		}
 		isActiveLink := func(g authz.Grant) bool { return !g.Archived && g.Ended(now).IsZero() }
 		progress.Links, err = operator.Count(authz.ListGrants(tx, id), isActiveLink)
 		return err
 	})
 	return progress, err
+}
+
+// othersLocksIn describes the locks that other users hold on an account's files.
+func othersLocksIn(tx *replication.Tx, id authz.AccountID, now time.Time) ([]api.FileLock, error) {
+	var locks []drivetree.Lock
+	for _, indexed := range drivetree.IndexedLocks(tx, id) {
+		locks = append(locks, drivetree.FileLocks(tx, indexed.File, now)...)
+	}
+	locks = slices.DeleteFunc(locks, func(l drivetree.Lock) bool { return l.Account == id })
+	return driveview.View{Tx: tx}.DescribeLocks(locks)
 }

@@ -121,7 +121,7 @@ type AccessAction struct {
 	Rewind  time.Time     `json:"rewind,omitzero"`   // restore the folder to this time
 	Upload  bool          `json:"upload,omitempty"`  // store a new file in the folder, or a new version of the file
 	Share   bool          `json:"share,omitempty"`   // convert the folder to a shared folder
-	Member  *FolderMember `json:"member,omitempty"`  // change or remove a member of the shared folder
+	Member  *FolderMember `json:"member,omitempty"`  // change or remove a member of the shared folder or file
 	Link    bool          `json:"link,omitempty"`    // create a link to it, or send it
 	Request bool          `json:"request,omitempty"` // create a file request for the folder
 

@@ -110,6 +110,8 @@ type AccountDeletion struct {
 	LogIns       int      `json:"logins"`
 	AppPasswords int      `json:"app_passwords"`
 	Done         bool     `json:"done"`
+
+	Locks []FileLock `json:"locks,omitempty"` // the first of its files that other users have locked
 }
 
 // InviteAccountRequest names the account to invite.

@@ -13,6 +13,15 @@ import (
 // maxNamed limits the items that one warning names.
 const maxNamed = 5
 
+// EndedLocks returns the warning about the locks that an action ends.
+func EndedLocks(locks []api.FileLock) string {
+	var named []string
+	for _, l := range locks {
+		named = append(named, fmt.Sprintf("%q by %s", l.Path, l.By))
+	}
+	return "this ends the lock on " + enumerate(named, maxNamed, 0)
+}
+
 // AccessWarnings returns a sentence for each side effect.
 func AccessWarnings(c api.AccessChange) (warnings []string) {
 	add := func(format string, items []string, more int) {
@@ -37,11 +46,9 @@ func AccessWarnings(c api.AccessChange) (warnings []string) {
 	add("this removes access for %s", members(c.Lost), 0)
 	add("this removes access through %s", links(c.Lost), c.Lost.More)
 	add("access remains, without later changes, through %s", links(api.Audience{Links: c.Pinned}), 0)
-	var locks []string
-	for _, l := range c.EndedLocks {
-		locks = append(locks, fmt.Sprintf("%q by %s", l.Path, l.By))
+	if len(c.EndedLocks) > 0 {
+		warnings = append(warnings, EndedLocks(c.EndedLocks))
 	}
-	add("this ends the lock on %s", locks, 0)
 	for _, o := range c.Omitted {
 		warnings = append(warnings, Omission(o))
 	}

@@ -110,6 +110,9 @@ func (p *preview) run(a api.AccessAction) error {
 	case !a.Rewind.IsZero():
 		return p.rewind(id, a.Rewind)
 	case a.Member != nil:
+		if e, err := p.before.view.Find(id); err == nil && !e.Folder {
+			return membership.PreviewFileChange(p.after.Tx, p.after.caller, id, *a.Member, p.after.Now)
+		}
 		return p.changeMember(authz.AccountID(id), *a.Member)
 	}
 

@@ -205,6 +205,33 @@ func TestPreviewOfARestrictionNamesOnlyWhatItEnds(t *testing.T) {
 	nodetest.WantEqual(t, "the locks that end with another folder", len(preview(other).EndedLocks), 0)
 }
 
+func TestLockOfAFilesMemberIsNamedBeforeItEnds(t *testing.T) {
+	t.Parallel()
+	n, ctx := nodetest.New(t), t.Context()
+	d := newDAVDocument(t, n, 1)
+	davOf(d.bob).Lock(200, "Shared%20with%20me/plan.txt", "exclusive")
+	wantLock := func(what string, locks []api.FileLock) {
+		t.Helper()
+		if len(locks) != 1 || locks[0].File != d.id || locks[0].By != d.bob.Address {
+			t.Errorf("%s names the locks %+v, want Bob's", what, locks)
+		}
+	}
+	preview := func(right string) []api.FileLock {
+		action := api.AccessAction{ID: d.id, Member: new(member(d.bob, right))}
+		return must.Value[api.AccessChange](t)(d.ann.PreviewAccess(ctx, action)).EndedLocks
+	}
+	planDeletion := func(address string) []api.FileLock {
+		request := api.DeleteAccountRequest{Account: address, Plan: true}
+		return must.Value[api.AccountDeletion](t)(n.Admin().DeleteAccount(ctx, request)).Locks
+	}
+
+	wantLock("the removal of Bob", preview("none"))
+	wantLock("making Bob a viewer", preview("read"))
+	nodetest.WantEqual(t, "the locks that end with Bob as an editor", len(preview("write")), 0)
+	wantLock("the deletion of Ann's account", planDeletion(d.ann.Address))
+	nodetest.WantEqual(t, "the others' locks that end with Bob's account", len(planDeletion(d.bob.Address)), 0)
+}
+
 func TestHolderIsToldOfAnOperatorsChange(t *testing.T) {
 	for name, change := range map[string]func(o *drawingOffice, file string) error{
 		"delete": func(o *drawingOffice, file string) error {

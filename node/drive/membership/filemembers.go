@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -79,6 +80,19 @@ func (s *Members) ChangeFileMembers(
 		s.Cluster.Log.InfoContext(ctx, "queueing notifications about a shared file failed", "file", file, "err", err)
 	}
 	return result, nil
+}
+
+// PreviewFileChange changes a member of a file in a transaction that is discarded.
+func PreviewFileChange(tx *replication.Tx, caller authtypes.Caller, file authz.FileID, m api.FolderMember, now time.Time) error {
+	requested, err := parseFileMembers([]api.FolderMember{m})
+	if err != nil {
+		return err
+	}
+	change, err := beginFileMemberChange(tx, caller, file, drivetree.Actor{Account: caller.Account, At: now})
+	if err != nil {
+		return err
+	}
+	return change.apply(tx, requested)
 }
 
 func parseFileMembers(members []api.FolderMember) (requested []drivetree.Invitation, err error) {

@@ -31,7 +31,7 @@ export type AccessAction = {
   id?: string
   /** create a link to it, or send it */
   link?: boolean
-  /** change or remove a member of the shared folder */
+  /** change or remove a member of the shared folder or file */
   member?: FolderMember
   /** with restricted: the members that the folder gets at the same time */
   members?: FolderMember[]

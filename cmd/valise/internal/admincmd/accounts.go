@@ -488,6 +488,9 @@ func printDeletion(w io.Writer, d api.AccountDeletion) {
 		fmt.Fprintf(w, "  mailbox:    attachments of %s: lost, unless you first run \"valise mailbox unslim\"\n",
 			d.SlimmedText)
 	}
+	for _, l := range d.Locks {
+		fmt.Fprintf(w, "  locked:     %q, which %s is editing: deleted too\n", l.Path, l.By)
+	}
 	fmt.Fprintf(w, "  logins:     %s, %s: revoked\n",
 		output.Plural(d.LogIns, "login"), output.Plural(d.AppPasswords, "app password"))
 }

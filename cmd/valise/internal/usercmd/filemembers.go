@@ -30,7 +30,10 @@ valise members Projects/plan.odt
 # As a member
 valise cp "drive:Shared with me/plan.odt" .`,
 	RemovesAccess: true,
-	Flags:         (*call).JSONFlag,
+	Flags: func(c *call) {
+		c.JSONFlag()
+		c.Flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before ending a colleague's lock")
+	},
 	Run: func(ctx context.Context, c *call) error {
 		if n := c.Flags.NArg(); n != 1 && n != 3 {
 			return c.UsageError("expected a file, optionally followed by addresses and a permission")
@@ -51,7 +54,15 @@ valise cp "drive:Shared with me/plan.odt" .`,
 		var change any
 		if c.Flags.NArg() == 3 {
 			request.Method = http.MethodPost
-			change = api.FileMembersChange{Members: parseMembers(c.Flags.Arg(1), c.Flags.Arg(2))}
+			members := parseMembers(c.Flags.Arg(1), c.Flags.Arg(2))
+			change = api.FileMembersChange{Members: members}
+			var actions []api.AccessAction
+			for _, member := range members {
+				actions = append(actions, api.AccessAction{ID: file.ID, Member: &member})
+			}
+			if _, err := c.confirmMemberChange(ctx, client, actions...); err != nil {
+				return err
+			}
 		}
 		var resp api.FolderMembers
 		if err := client.Call(ctx, request, change, &resp); err != nil {

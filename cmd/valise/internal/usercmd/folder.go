@@ -58,6 +58,7 @@ valise folder share --restrict=false Projects/Salaries`,
 			c.opt.forbidOutsideLinks = &forbid
 			return err
 		})
+		c.Flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before ending a colleague's lock")
 		c.JSONFlag()
 	},
 	Run: func(ctx context.Context, c *call) error {
@@ -95,7 +96,10 @@ valise folder share --restrict=false Projects/Salaries`,
 		if err == nil {
 			r.Name = ""
 			r.Folder = existing.ID
-			warnings = c.sideEffects(ctx, client, sharingAction(existing, r))
+			warnings, err = c.confirmMemberChange(ctx, client, sharingAction(existing, r))
+			if err != nil {
+				return err
+			}
 		} else if driveapi.Status(err) != http.StatusNotFound {
 			return err
 		}
@@ -168,7 +172,7 @@ valise folder members Projects carl@example.org none`,
 	RemovesAccess: true,
 	Flags: func(c *call) {
 		c.JSONFlag()
-		c.Flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before removing the last member")
+		c.Flags.BoolVar(&c.opt.yes, "yes", false, "do not ask before removing the last member, or ending a colleague's lock")
 	},
 	Run: func(ctx context.Context, c *call) error {
 		if n := c.Flags.NArg(); n != 1 && n != 3 {
@@ -187,7 +191,10 @@ valise folder members Projects carl@example.org none`,
 			address, permission := c.Flags.Arg(1), c.Flags.Arg(2)
 			member := &api.FolderMember{Address: address, Permission: permission}
 			change = member
-			warnings = c.sideEffects(ctx, client, api.AccessAction{ID: folder.ID, Member: member})
+			warnings, err = c.confirmMemberChange(ctx, client, api.AccessAction{ID: folder.ID, Member: member})
+			if err != nil {
+				return err
+			}
 		}
 		removing := c.Flags.Arg(2) == "none"
 		if removing {

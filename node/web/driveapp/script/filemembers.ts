@@ -1,4 +1,5 @@
 // The users and groups that a single file is shared with.
+import { confirmSideEffects } from './accesschange'
 import { get, removesAccess, request } from './api'
 import { askChoice } from './dialogs'
 import { describeEntries, t } from './format'
@@ -19,6 +20,7 @@ export const setFileMembers = (file: Entry, members: { address: string; may: str
 export const fileMemberSource = (file: Entry): MemberSource => ({
   labels: fileAccessLabels(),
   setAccess: (address, may) => setFileMembers(file, [{ address, may }]),
+  confirm: (label, address, may) => confirmSideEffects(label, [{ id: file.id, member: { address, may } }]),
 })
 
 export async function leaveSharedFile(file: Entry) {

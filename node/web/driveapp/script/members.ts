@@ -114,7 +114,7 @@ export interface MemberSource {
   labels: Record<string, string>
   setAccess: (address: string, access: string) => Promise<MembersChanged>
   /** Called before a change, which is cancelled unless the result is truthy. */
-  confirm?: (label: string, address: string, access: string, isLastMember: boolean) => Promise<unknown>
+  confirm: (label: string, address: string, access: string, isLastMember: boolean) => Promise<unknown>
 }
 
 export function memberControls(source: MemberSource, member: Member, isLastMember: boolean) {
@@ -130,7 +130,7 @@ export function memberControls(source: MemberSource, member: Member, isLastMembe
       emit('links')
     }
   }
-  const confirm = (label: string, access: string) => source.confirm?.(label, member.address, access, isLastMember) ?? true
+  const confirm = (label: string, access: string) => source.confirm(label, member.address, access, isLastMember)
   accessDropdown.value = member.may
   accessDropdown.disabled = !!member.former
   accessDropdown.onchange = async () => {
