@@ -244,6 +244,10 @@ func TestHolderIsToldOfAnOperatorsChange(t *testing.T) {
 			_, err = o.Admin().Delete(o.t.Context(), request)
 			return err
 		},
+		"delete the account": func(o *drawingOffice, _ string) error {
+			nodetest.DeleteAccountOf(o.t, o.ann)
+			return nil
+		},
 		"replace": func(o *drawingOffice, file string) error {
 			request := api.PutRequest{Account: o.ann.Address, Replace: file}
 			_, err := o.Admin().Put(o.t.Context(), request, strings.NewReader("corrected"))
