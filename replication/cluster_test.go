@@ -136,10 +136,11 @@ func (l *testNetwork) InterceptSecured(_ network.Direction, id peer.ID, _ networ
 	return l.isUnblocked(id)
 }
 
-func newTestNetwork(tb testing.TB) *testNetwork {
+// newTestNetwork listens on the loopback interface, or in memory if that is not nil.
+func newTestNetwork(tb testing.TB, memory *p2ptest.Memory) *testNetwork {
 	tb.Helper()
 	l := &testNetwork{blocked: make(map[peer.ID]bool), silenced: make(map[peer.ID]bool)}
-	h := p2ptest.NewHost(tb, p2ptest.Config{Gater: l, Listen: true})
+	h := p2ptest.NewHost(tb, p2ptest.Config{Gater: l, Listen: true, Memory: memory})
 	l.host = h
 	tb.Cleanup(func() { h.Close() })
 	return l
@@ -159,6 +160,7 @@ type testCluster struct {
 	testing.TB
 	members []*member
 	dir     string
+	memory  *p2ptest.Memory // nil for real sockets
 
 	primarySite string
 }
@@ -182,9 +184,23 @@ func testConfig(tb testing.TB, network *testNetwork, dir, site string) Config {
 // may change each node's Config.
 func newTestCluster(tb testing.TB, edit func(i int, c *Config), sites ...string) *testCluster {
 	tb.Helper()
-	tc := &testCluster{TB: tb, dir: tb.TempDir()}
+	return startCluster(tb, nil, edit, sites)
+}
+
+// newBubbleCluster is like newTestCluster inside synctest.Test. Its clock is simulated, so a busy machine causes no election.
+//
+// That clock stops while a goroutine waits for a mutex, or runs without a pause. A test in which a disk hangs, or whose clients never
+// sleep, therefore needs newTestCluster.
+func newBubbleCluster(t *testing.T, edit func(i int, c *Config), sites ...string) *testCluster {
+	t.Helper()
+	return startCluster(t, new(p2ptest.Memory), edit, sites)
+}
+
+func startCluster(tb testing.TB, memory *p2ptest.Memory, edit func(i int, c *Config), sites []string) *testCluster {
+	tb.Helper()
+	tc := &testCluster{TB: tb, dir: tb.TempDir(), memory: memory}
 	for i, site := range sites {
-		network := newTestNetwork(tb)
+		network := newTestNetwork(tb, memory)
 		m := &member{network: network, conf: testConfig(tb, network, filepath.Join(tc.dir, fmt.Sprint(i)), site)}
 		if edit != nil {
 			edit(i, &m.conf)

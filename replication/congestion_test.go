@@ -2,6 +2,7 @@ package replication
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -60,23 +61,25 @@ func TestAvailableSiteWithHungDiskDoesNotBlockWrites(t *testing.T) {
 // Every round trip takes three times the configured election timeout and the leader's lease.
 func TestLeaderLastsOnCongestedLink(t *testing.T) {
 	t.Parallel()
-	const heartbeat = 500 * time.Millisecond
-	tc := newTestCluster(t, func(_ int, c *Config) { c.Heartbeat = heartbeat }, "berlin", "paris")
-	tc.members[0].network.delay.Store(int64(3 * heartbeat))
+	synctest.Test(t, func(t *testing.T) {
+		const heartbeat = 500 * time.Millisecond
+		tc := newBubbleCluster(t, func(_ int, c *Config) { c.Heartbeat = heartbeat }, "berlin", "paris")
+		tc.members[0].network.delay.Store(int64(3 * heartbeat))
 
-	// The sudden delay may cause an election, but some term must then last.
-	var db *DB
-	var term uint64
-	var since time.Time
-	tc.waitFor("a stable leader", func() bool {
-		db = tc.members[tc.leader()].db
-		if current := db.raft.CurrentTerm(); current != term {
-			term, since = current, time.Now()
-		}
-		return time.Since(since) > 10*heartbeat
+		// The sudden delay may cause an election, but some term must then last.
+		var db *DB
+		var term uint64
+		var since time.Time
+		tc.waitFor("a stable leader", func() bool {
+			db = tc.members[tc.leader()].db
+			if current := db.raft.CurrentTerm(); current != term {
+				term, since = current, time.Now()
+			}
+			return time.Since(since) > 10*heartbeat
+		})
+		tc.put(1, "a", "1")
+
+		tc.silence(0)
+		tc.waitFor("the leader to step down without a majority", func() bool { return db.raft.State() != raft.Leader })
 	})
-	tc.put(1, "a", "1")
-
-	tc.silence(0)
-	tc.waitFor("the leader to step down without a majority", func() bool { return db.raft.State() != raft.Leader })
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,7 +21,7 @@ import (
 // Open fails unless the directory holds a complete ledger, and Create never overwrites one.
 func TestOpenRequiresCreatedLedger(t *testing.T) {
 	t.Parallel()
-	network := newTestNetwork(t)
+	network := newTestNetwork(t, nil)
 	c := testConfig(t, network, t.TempDir()+"/ledger", "berlin")
 	if _, err := Open(t.Context(), c); !errors.Is(err, ErrNoLedger) {
 		t.Errorf("Open before Create: got %v, want ErrNoLedger", err)
@@ -53,63 +54,67 @@ func TestOpenRequiresCreatedLedger(t *testing.T) {
 // rejected, because it could elect a node that lacks acknowledged writes.
 func TestWipedVoterCannotVote(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "berlin", "berlin")
-	tc.makeLeader(0)
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "berlin", "berlin")
+		tc.makeLeader(0)
 
-	// Commit a write that one node misses, then stop both nodes that have it and wipe one.
-	const wiped, behind = 1, 2
-	tc.isolate(behind)
-	tc.put(0, "acknowledged", "x")
-	tc.stop(0)
-	tc.stop(wiped)
-	m := tc.members[wiped]
-	tc.noError(os.RemoveAll(m.conf.Dir))
-	if _, err := Open(t.Context(), m.conf); !errors.Is(err, ErrNoLedger) {
-		t.Errorf("Open without a ledger: got %v, want ErrNoLedger", err)
-	}
+		// Commit a write that one node misses, then stop both nodes that have it and wipe one.
+		const wiped, behind = 1, 2
+		tc.isolate(behind)
+		tc.put(0, "acknowledged", "x")
+		tc.stop(0)
+		tc.stop(wiped)
+		m := tc.members[wiped]
+		tc.noError(os.RemoveAll(m.conf.Dir))
+		if _, err := Open(t.Context(), m.conf); !errors.Is(err, ErrNoLedger) {
+			t.Errorf("Open without a ledger: got %v, want ErrNoLedger", err)
+		}
 
-	// The wiped node and the lagging node would form a majority without the write.
-	const bootstrap = false // the new ledger waits to be added by a leader
-	tc.noError(Create(m.conf, bootstrap))
-	tc.start(wiped)
-	tc.reconnect(behind)
-	db := tc.members[behind].db
-	tc.waitFor("its vote to be refused", func() bool {
-		db.handshaker.Mu.Lock()
-		defer db.handshaker.Mu.Unlock()
-		return db.handshaker.Rejected[m.id().String()] == errWiped.Error()
+		// The wiped node and the lagging node would form a majority without the write.
+		const bootstrap = false // the new ledger waits to be added by a leader
+		tc.noError(Create(m.conf, bootstrap))
+		tc.start(wiped)
+		tc.reconnect(behind)
+		db := tc.members[behind].db
+		tc.waitFor("its vote to be refused", func() bool {
+			db.handshaker.Mu.Lock()
+			defer db.handshaker.Mu.Unlock()
+			return db.handshaker.Rejected[m.id().String()] == errWiped.Error()
+		})
+
+		tc.start(0)
+		// Retry, because on a busy machine this election may take longer than WriteTimeout.
+		tc.waitFor("the lagging node to catch up", func() bool { return db.ReadIndex(tc.ctx()) == nil })
+		if _, ok := get(db, "acknowledged"); !ok {
+			t.Error("an acknowledged write was lost")
+		}
+		if _, ok := get(m.db, "acknowledged"); ok {
+			t.Error("the wiped node received entries while still a voter")
+		}
 	})
-
-	tc.start(0)
-	// Retry, because on a busy machine this election may take longer than WriteTimeout.
-	tc.waitFor("the lagging node to catch up", func() bool { return db.ReadIndex(tc.ctx()) == nil })
-	if _, ok := get(db, "acknowledged"); !ok {
-		t.Error("an acknowledged write was lost")
-	}
-	if _, ok := get(m.db, "acknowledged"); ok {
-		t.Error("the wiped node received entries while still a voter")
-	}
 }
 
 // Once a wiped voter has been replaced, it can catch up as a non-voter.
 func TestWipedVoterReturnsAsNonVoter(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, func(_ int, c *Config) {
-		c.ReplaceAfter = time.Second
-		c.SiteLive = time.Second
-	},
-		"berlin", "berlin", "berlin", "berlin")
-	tc.put(0, "a", "1")
-	l := tc.leader()
-	wiped := slices.IndexFunc(tc.members, func(m *member) bool {
-		return m != tc.members[l] && tc.members[l].db.hasVote(m.id())
-	})
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, func(_ int, c *Config) {
+			c.ReplaceAfter = time.Second
+			c.SiteLive = time.Second
+		},
+			"berlin", "berlin", "berlin", "berlin")
+		tc.put(0, "a", "1")
+		l := tc.leader()
+		wiped := slices.IndexFunc(tc.members, func(m *member) bool {
+			return m != tc.members[l] && tc.members[l].db.hasVote(m.id())
+		})
 
-	tc.stop(wiped)
-	tc.noError(os.RemoveAll(tc.members[wiped].conf.Dir))
-	tc.noError(Create(tc.members[wiped].conf, false))
-	tc.start(wiped)
-	tc.waitFor("the wiped node to catch up", func() bool { _, ok := get(tc.members[wiped].db, "a"); return ok })
+		tc.stop(wiped)
+		tc.noError(os.RemoveAll(tc.members[wiped].conf.Dir))
+		tc.noError(Create(tc.members[wiped].conf, false))
+		tc.start(wiped)
+		tc.waitFor("the wiped node to catch up", func() bool { _, ok := get(tc.members[wiped].db, "a"); return ok })
+	})
 }
 
 // A disk that fills up at any point in a commit only stops the node. Once space is available, it reopens with all
@@ -223,7 +228,7 @@ func (f *fullFile) Write(p []byte) (int, error) {
 // An interrupted Create leaves nothing that counts as a ledger, and can be repeated.
 func TestCreateIsAtomic(t *testing.T) {
 	t.Parallel()
-	network := newTestNetwork(t)
+	network := newTestNetwork(t, nil)
 	for failAt := int64(1); ; failAt++ {
 		mem := crashableDisk(t)
 		fs := &failingFS{FS: mem}
@@ -323,7 +328,7 @@ func (f *failingFile) SyncTo(n int64) (bool, error) {
 // A used log may be empty after a snapshot. Create must not overwrite it, even if CURRENT is missing.
 func TestCreateRejectsUsedEmptyLog(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t, newTestNetwork(t), t.TempDir()+"/ledger", "berlin")
+	c := testConfig(t, newTestNetwork(t, nil), t.TempDir()+"/ledger", "berlin")
 	if err := Create(c, false); err != nil { // waits to be added: its log stays empty
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -112,35 +113,37 @@ func TestRolledBackOnlyVoterStops(t *testing.T) {
 // One node is rolled back, and forms a majority with another that was offline.
 func TestCommittedEntriesAreNeverDiscarded(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "berlin", "berlin")
-	tc.makeLeader(0)
-	var want map[string]string
-	restore := tc.checkpoint(1, func() {
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "berlin", "berlin")
+		tc.makeLeader(0)
+		var want map[string]string
+		restore := tc.checkpoint(1, func() {
+			tc.noError(tc.members[1].db.ReadIndex(tc.ctx()))
+			tc.stop(2)
+			tc.putMany(0, "precious", 50)
+			want = dump(tc.members[0].db)
+			tc.stop(1)
+			tc.stop(0)
+		})
+		restore()
+		tc.start(2)
+		tc.put(2, "later", "y")
 		tc.noError(tc.members[1].db.ReadIndex(tc.ctx()))
-		tc.stop(2)
-		tc.putMany(0, "precious", 50)
-		want = dump(tc.members[0].db)
-		tc.stop(1)
-		tc.stop(0)
+
+		tc.start(0)
+		tc.expectLostHistory(1)
+		tc.expectLostHistory(2)
+		tc.expectIntact(0, want, 1)
+
+		// The stopped side has kept its data too, and the operator may prefer it.
+		_, err := Recover(tc.members[2].conf)
+		tc.noError(err)
+		tc.start(2)
+		tc.put(2, "after", "z")
+		if _, ok := get(tc.members[2].db, "later"); !ok {
+			t.Error("the stopped node has lost its own changes")
+		}
 	})
-	restore()
-	tc.start(2)
-	tc.put(2, "later", "y")
-	tc.noError(tc.members[1].db.ReadIndex(tc.ctx()))
-
-	tc.start(0)
-	tc.expectLostHistory(1)
-	tc.expectLostHistory(2)
-	tc.expectIntact(0, want, 1)
-
-	// The stopped side has kept its data too, and the operator may prefer it.
-	_, err := Recover(tc.members[2].conf)
-	tc.noError(err)
-	tc.start(2)
-	tc.put(2, "after", "z")
-	if _, ok := get(tc.members[2].db, "later"); !ok {
-		t.Error("the stopped node has lost its own changes")
-	}
 }
 
 func TestUndoingTheRollbackReunitesTheNodes(t *testing.T) {
@@ -180,33 +183,35 @@ func TestRollbackToEarlierVotersStopsOnlyThatNode(t *testing.T) {
 // A machine that is resumed with its memory continues its term, on streams whose hellos showed no difference yet.
 func TestReusedTermIsDetected(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "hq")
-	tc.put(0, "key", "x")
-	db := tc.members[0].db
-	var own raft.Log
-	tc.noError(db.log.Read(db.machine.applied.Load(), &own))
-	other := own
-	other.AppendedAt = own.AppendedAt.Add(time.Nanosecond)
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "hq")
+		tc.put(0, "key", "x")
+		db := tc.members[0].db
+		var own raft.Log
+		tc.noError(db.log.Read(db.machine.applied.Load(), &own))
+		other := own
+		other.AppendedAt = own.AppendedAt.Add(time.Nanosecond)
 
-	for entry, want := range map[*raft.Log]bool{&own: false, &other: true} {
-		resent := &raft.AppendEntriesRequest{Term: own.Term, Entries: []*raft.Log{entry}}
-		next := &raft.AppendEntriesRequest{Term: own.Term, PrevLogEntry: own.Index, PrevLogTerm: own.Term}
-		pull := pullRequest{index: own.Index, term: own.Term, fingerprint: raftstore.FingerprintOf(entry)}
-		got := [...]bool{
-			db.contradictsEntries(resent, 0),
-			db.contradictsEntries(next, raftstore.FingerprintOf(entry)),
-			db.serveEntries(pull.frame()[5:])[4] == raftnet.StatusRefused,
+		for entry, want := range map[*raft.Log]bool{&own: false, &other: true} {
+			resent := &raft.AppendEntriesRequest{Term: own.Term, Entries: []*raft.Log{entry}}
+			next := &raft.AppendEntriesRequest{Term: own.Term, PrevLogEntry: own.Index, PrevLogTerm: own.Term}
+			pull := pullRequest{index: own.Index, term: own.Term, fingerprint: raftstore.FingerprintOf(entry)}
+			got := [...]bool{
+				db.contradictsEntries(resent, 0),
+				db.contradictsEntries(next, raftstore.FingerprintOf(entry)),
+				db.serveEntries(pull.frame()[5:])[4] == raftnet.StatusRefused,
+			}
+			if got != [...]bool{want, want, want} {
+				t.Errorf("resent, next and pulled entries are rejected: %v, want %v", got, want)
+			}
 		}
-		if got != [...]bool{want, want, want} {
-			t.Errorf("resent, next and pulled entries are rejected: %v, want %v", got, want)
+		if !db.contradictsHello(raftnet.History{Applied: own.Index + 9, Term: own.Term}) {
+			t.Error("a leader may lack applied entries of its own term")
 		}
-	}
-	if !db.contradictsHello(raftnet.History{Applied: own.Index + 9, Term: own.Term}) {
-		t.Error("a leader may lack applied entries of its own term")
-	}
-	if db.contradictsHello(raftnet.History{Applied: own.Index + 9, Term: own.Term + 1}) {
-		t.Error("a deposed leader counts as rolled back")
-	}
+		if db.contradictsHello(raftnet.History{Applied: own.Index + 9, Term: own.Term + 1}) {
+			t.Error("a deposed leader counts as rolled back")
+		}
+	})
 }
 
 // The leader of three is resumed with its memory, and appends an entry before it notices that it has been deposed.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -98,25 +99,27 @@ func (tc *testCluster) moveLeaderTo(site string) int {
 // A new leader has had no responses yet, but must treat the other site as live until SiteLive has passed.
 func TestNewLeaderWaitsForOtherSite(t *testing.T) {
 	t.Parallel()
-	const siteLive = 4 * time.Second
-	tc := newTestCluster(t, func(_ int, c *Config) { c.SiteLive = siteLive }, "berlin", "berlin", "paris")
-	leaderIndex := tc.moveLeaderTo("berlin")
-	paris := slices.IndexFunc(tc.members, func(m *member) bool { return m.conf.Site == "paris" })
+	synctest.Test(t, func(t *testing.T) {
+		const siteLive = 4 * time.Second
+		tc := newBubbleCluster(t, func(_ int, c *Config) { c.SiteLive = siteLive }, "berlin", "berlin", "paris")
+		leaderIndex := tc.moveLeaderTo("berlin")
+		paris := slices.IndexFunc(tc.members, func(m *member) bool { return m.conf.Site == "paris" })
 
-	// Make dials to paris hang. Failing dials would tell the leader that it is down.
-	tc.blackhole(paris)
-	tc.put(leaderIndex, "behind", "x") // paris now lags, so leadership stays in berlin
+		// Make dials to paris hang. Failing dials would tell the leader that it is down.
+		tc.blackhole(paris)
+		tc.put(leaderIndex, "behind", "x") // paris now lags, so leadership stays in berlin
 
-	start := time.Now()
-	tc.noError(tc.members[leaderIndex].db.TransferLeadership(tc.ctx()))
-	next := tc.moveLeaderTo("berlin")
-	if next == leaderIndex {
-		t.Fatal("the leadership did not move")
-	}
-	tc.put(next, "a", "1")
-	if d := time.Since(start); d < siteLive {
-		t.Errorf("acknowledged %s after the election, with one site", d)
-	}
+		start := time.Now()
+		tc.noError(tc.members[leaderIndex].db.TransferLeadership(tc.ctx()))
+		next := tc.moveLeaderTo("berlin")
+		if next == leaderIndex {
+			t.Fatal("the leadership did not move")
+		}
+		tc.put(next, "a", "1")
+		if d := time.Since(start); d < siteLive {
+			t.Errorf("acknowledged %s after the election, with one site", d)
+		}
+	})
 }
 
 // A node whose disk hangs still responds to heartbeats, but its site must count as dead until it catches up.
@@ -147,49 +150,51 @@ func TestSiteWithHungDiskCountsAsDead(t *testing.T) {
 // heartbeats get responses. That must not cause an election.
 func TestSlowHeartbeatsDoNotChangeLeader(t *testing.T) {
 	t.Parallel()
-	var disks []*hangingFS
-	tc := newTestCluster(t, func(_ int, c *Config) {
-		disks = append(disks, newHangingFS())
-		c.FS = disks[len(disks)-1]
-		c.Heartbeat = 4 * time.Second // scaled up, since a busy machine adds delay
-		c.DiskPatience = time.Minute  // a node leaves Raft if its disk hangs for this long
-	}, "berlin", "paris", "rome")
-	leaderIndex := tc.leader()
-	db, term := tc.members[leaderIndex].db, tc.members[leaderIndex].db.raft.CurrentTerm()
+	synctest.Test(t, func(t *testing.T) {
+		var disks []*hangingFS
+		tc := newBubbleCluster(t, func(_ int, c *Config) {
+			disks = append(disks, newHangingFS())
+			c.FS = disks[len(disks)-1]
+			c.Heartbeat = 4 * time.Second // scaled up, since a busy machine adds delay
+			c.DiskPatience = time.Minute  // a node leaves Raft if its disk hangs for this long
+		}, "berlin", "paris", "rome")
+		leaderIndex := tc.leader()
+		db, term := tc.members[leaderIndex].db, tc.members[leaderIndex].db.raft.CurrentTerm()
 
-	// setCongestion delays all network writes, and optionally blocks the followers' disks.
-	setCongestion := func(followerDisksHang bool, delay time.Duration) {
-		for i, m := range tc.members {
-			m.network.delay.Store(int64(delay))
-			disks[i].setHung(followerDisksHang && i != leaderIndex)
+		// setCongestion delays all network writes, and optionally blocks the followers' disks.
+		setCongestion := func(followerDisksHang bool, delay time.Duration) {
+			for i, m := range tc.members {
+				m.network.delay.Store(int64(delay))
+				disks[i].setHung(followerDisksHang && i != leaderIndex)
+			}
 		}
-	}
-	defer setCongestion(false, 0)
+		defer setCongestion(false, 0)
 
-	setCongestion(true, 880*time.Millisecond)
-	written := make(chan error, 1)
-	go func() {
-		written <- db.Update(tc.ctx(), func(tx *Tx) error { tx.Put([]byte("a"), []byte("1")); return nil })
-	}()
+		setCongestion(true, 880*time.Millisecond)
+		written := make(chan error, 1)
+		go func() {
+			written <- db.Update(tc.ctx(), func(tx *Tx) error { tx.Put([]byte("a"), []byte("1")); return nil })
+		}()
 
-	other := tc.members[(leaderIndex+1)%3].id().String()
-	confirmed := func() time.Time {
-		db.leader.contacts.Mu.Lock()
-		defer db.leader.contacts.Mu.Unlock()
-		return db.leader.contacts.Lookup(other, term).Confirmed
-	}
-	for range 5 {
-		before := confirmed()
-		tc.waitFor("another heartbeat to be answered", func() bool {
-			return db.raft.State() != raft.Leader || confirmed().After(before)
-		})
-	}
+		other := tc.members[(leaderIndex+1)%3].id().String()
+		confirmed := func() time.Time {
+			db.leader.contacts.Mu.Lock()
+			defer db.leader.contacts.Mu.Unlock()
+			return db.leader.contacts.Lookup(other, term).Confirmed
+		}
+		for range 5 {
+			before := confirmed()
+			tc.waitFor("another heartbeat to be answered", func() bool {
+				return db.raft.State() != raft.Leader || confirmed().After(before)
+			})
+		}
 
-	setCongestion(false, 0)
-	tc.noError(<-written)
-	if newTerm := db.raft.CurrentTerm(); tc.leader() != leaderIndex || newTerm != term {
-		t.Errorf("node %d led in term %d, now node %d does in term %d", leaderIndex, term, tc.leader(), newTerm)
-	}
+		setCongestion(false, 0)
+		tc.noError(<-written)
+		if newTerm := db.raft.CurrentTerm(); tc.leader() != leaderIndex || newTerm != term {
+			t.Errorf("node %d led in term %d, now node %d does in term %d", leaderIndex, term, tc.leader(), newTerm)
+		}
+	})
 }
 
 // A peer is live while it responds, and while it syncs each entry within siteLive of the first call to Live that waits
@@ -252,83 +257,87 @@ func (tc *testCluster) startBlockedWrite(db *DB) {
 // call Raft's VerifyLeader, whose queue holds 64 calls and is not drained while the disk hangs.
 func TestManyReadIndexesWhileDiskHangs(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, func(_ int, c *Config) {
-		c.FS = newHangingFS()
-		c.DiskPatience = 2 * testTimeout // so that it stays the leader
-	}, "berlin", "paris", "rome")
-	db := tc.members[tc.leader()].db
-	tc.noError(db.ReadIndex(tc.ctx()))
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, func(_ int, c *Config) {
+			c.FS = newHangingFS()
+			c.DiskPatience = 2 * testTimeout // so that it stays the leader
+		}, "berlin", "paris", "rome")
+		db := tc.members[tc.leader()].db
+		tc.noError(db.ReadIndex(tc.ctx()))
 
-	disk := db.config.FS.(*hangingFS)
-	disk.setHung(true)
-	defer disk.setHung(false)
-	tc.startBlockedWrite(db)
+		disk := db.config.FS.(*hangingFS)
+		disk.setHung(true)
+		defer disk.setHung(false)
+		tc.startBlockedWrite(db)
 
-	var issued atomic.Int64
-	for range 200 {
-		go func() {
-			if _, err := db.leader.readIndex(tc.ctx(), false); err == nil {
-				issued.Add(1)
-			}
-		}()
-	}
-	tc.waitFor("every read index", func() bool { return issued.Load() == 200 })
+		var issued atomic.Int64
+		for range 200 {
+			go func() {
+				if _, err := db.leader.readIndex(tc.ctx(), false); err == nil {
+					issued.Add(1)
+				}
+			}()
+		}
+		tc.waitFor("every read index", func() bool { return issued.Load() == 200 })
+	})
 }
 
 // A leader whose disk hangs and then fails can be closed, even if Raft's verify queue has filled up meanwhile.
 func TestCloseWithPendingReadIndexes(t *testing.T) {
 	t.Parallel()
-	var disks [3]*hangingFS
-	tc := newTestCluster(t, func(i int, c *Config) {
-		disks[i] = newHangingFS()
-		c.FS = disks[i]
-		c.DiskPatience = 2 * testTimeout // so that it stays the leader
-	}, "berlin", "paris", "rome")
-	leaderIndex := tc.leader()
-	t.Cleanup(func() { disks[leaderIndex].setHung(false) }) // otherwise a failed test would hang
-	leaderNode, follower := tc.members[leaderIndex], tc.members[(leaderIndex+1)%3]
-	db := leaderNode.db
-	disks[leaderIndex].setHung(true)
-	tc.startBlockedWrite(db)
+	synctest.Test(t, func(t *testing.T) {
+		var disks [3]*hangingFS
+		tc := newBubbleCluster(t, func(i int, c *Config) {
+			disks[i] = newHangingFS()
+			c.FS = disks[i]
+			c.DiskPatience = 2 * testTimeout // so that it stays the leader
+		}, "berlin", "paris", "rome")
+		leaderIndex := tc.leader()
+		t.Cleanup(func() { disks[leaderIndex].setHung(false) }) // otherwise a failed test would hang
+		leaderNode, follower := tc.members[leaderIndex], tc.members[(leaderIndex+1)%3]
+		db := leaderNode.db
+		disks[leaderIndex].setHung(true)
+		tc.startBlockedWrite(db)
 
-	// Fill Raft's verify queue, and then send a read index request from a follower.
-	var wg sync.WaitGroup
-	enqueued := make(chan struct{}, 1000)
-	for range cap(enqueued) { // until raft takes no more
-		wg.Go(func() { db.raft.VerifyLeader(); enqueued <- struct{}{} })
-	}
-	tc.waitFor("raft to be full", func() bool {
-		n := len(enqueued)
-		lifecycle.Sleep(tc.ctx(), 200*time.Millisecond)
-		const queueCapacity = 64
-		stoppedGrowing := n == len(enqueued)
-		return n >= queueCapacity && n < cap(enqueued) && stoppedGrowing
-	})
+		// Fill Raft's verify queue, and then send a read index request from a follower.
+		var wg sync.WaitGroup
+		enqueued := make(chan struct{}, 1000)
+		for range cap(enqueued) { // until raft takes no more
+			wg.Go(func() { db.raft.VerifyLeader(); enqueued <- struct{}{} })
+		}
+		tc.waitFor("raft to be full", func() bool {
+			n := len(enqueued)
+			lifecycle.Sleep(tc.ctx(), 200*time.Millisecond)
+			const queueCapacity = 64
+			stoppedGrowing := n == len(enqueued)
+			return n >= queueCapacity && n < cap(enqueued) && stoppedGrowing
+		})
 
-	wg.Go(func() {
-		c := raftnet.NewCaller(follower.network, follower.db.handshaker)
-		defer c.Close()
-		request := append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)
-		c.Call(tc.ctx(), leaderNode.id(), raftnet.SealFrame(request), nil)
-	})
-	tc.waitFor("the request to arrive", func() bool {
-		db.responder.Mu.Lock()
-		defer db.responder.Mu.Unlock()
-		return db.responder.Open[follower.id()] > 0
-	})
+		wg.Go(func() {
+			c := raftnet.NewCaller(follower.network, follower.db.handshaker)
+			defer c.Close()
+			request := append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)
+			c.Call(tc.ctx(), leaderNode.id(), raftnet.SealFrame(request), nil)
+		})
+		tc.waitFor("the request to arrive", func() bool {
+			db.responder.Mu.Lock()
+			defer db.responder.Mu.Unlock()
+			return db.responder.Open[follower.id()] > 0
+		})
 
-	disks[leaderIndex].fail(errDisk)
-	<-db.Fatal()
-	closed := make(chan error, 1)
-	go func() { closed <- db.Close() }()
-	leaderNode.db = nil
-	select {
-	case err := <-closed:
-		tc.noError(err)
-	case <-time.After(testTimeout):
-		t.Fatal("Close did not return")
-	}
-	wg.Wait()
+		disks[leaderIndex].fail(errDisk)
+		<-db.Fatal()
+		closed := make(chan error, 1)
+		go func() { closed <- db.Close() }()
+		leaderNode.db = nil
+		select {
+		case err := <-closed:
+			tc.noError(err)
+		case <-time.After(testTimeout):
+			t.Fatal("Close did not return")
+		}
+		wg.Wait()
+	})
 }
 
 // A new leader that cannot dial a server considers it down before SiteLive has passed, unless the server responded
@@ -383,29 +392,33 @@ func TestWritesResumeWhenLeaderSiteDies(t *testing.T) {
 // The transfer times out, and the node remains the leader.
 func TestTransferLeadershipWithoutOtherVoter(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin")
-	if err := tc.members[0].db.TransferLeadership(tc.ctx()); err == nil {
-		t.Error("TransferLeadership succeeded, want an error")
-	}
-	tc.put(0, "still writable", "x")
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin")
+		if err := tc.members[0].db.TransferLeadership(tc.ctx()); err == nil {
+			t.Error("TransferLeadership succeeded, want an error")
+		}
+		tc.put(0, "still writable", "x")
+	})
 }
 
 // Raft's backoff after failed AppendEntries calls grows to ten seconds. A returning node must not have to wait for it.
 func TestReturningNodeGetsEntriesImmediately(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, func(_ int, c *Config) { c.WriteTimeout = 6 * time.Second }, "berlin", "paris", "rome")
-	leaderIndex := tc.leader()
-	offline := (leaderIndex + 1) % 3
-	tc.stop(offline)
-	// Keep writing until the backoff would have reached its maximum.
-	start := time.Now()
-	for time.Since(start) < 12*time.Second {
-		tc.put(leaderIndex, "k", "v")
-		lifecycle.Sleep(t.Context(), 50*time.Millisecond)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, func(_ int, c *Config) { c.WriteTimeout = 6 * time.Second }, "berlin", "paris", "rome")
+		leaderIndex := tc.leader()
+		offline := (leaderIndex + 1) % 3
+		tc.stop(offline)
+		// Keep writing until the backoff would have reached its maximum.
+		start := time.Now()
+		for time.Since(start) < 12*time.Second {
+			tc.put(leaderIndex, "k", "v")
+			lifecycle.Sleep(t.Context(), 50*time.Millisecond)
+		}
 
-	tc.start(offline)
-	db := tc.members[offline].db
-	tc.waitFor("the node to find the leader", func() bool { return db.raft.Leader() != "" })
-	tc.noError(db.ReadIndex(tc.ctx()))
+		tc.start(offline)
+		db := tc.members[offline].db
+		tc.waitFor("the node to find the leader", func() bool { return db.raft.Leader() != "" })
+		tc.noError(db.ReadIndex(tc.ctx()))
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -110,114 +111,118 @@ func TestUnknownOperationStopsReplica(t *testing.T) {
 
 // Close leaks no goroutines, even while a View and a Watch are running.
 func TestCloseLeavesNothing(t *testing.T) {
-	// Goroutines inherit this profiler label, which distinguishes them from those of other tests.
-	label := fmt.Sprint("ledger-", time.Now().UnixNano())
-	var tc *testCluster
-	var viewErr, watchErr error
-	inView, finishView := make(chan struct{}), make(chan struct{})
-	pprof.Do(t.Context(), pprof.Labels("test", label), func(ctx context.Context) {
-		tc = newTestCluster(t, nil, "berlin", "paris", "rome")
-		tc.put(0, "a", "1")
-		db := tc.members[0].db
+	synctest.Test(t, func(t *testing.T) {
+		// Goroutines inherit this profiler label, which distinguishes them from those of other tests.
+		label := fmt.Sprint("ledger-", time.Now().UnixNano())
+		var tc *testCluster
+		var viewErr, watchErr error
+		inView, finishView := make(chan struct{}), make(chan struct{})
+		pprof.Do(t.Context(), pprof.Labels("test", label), func(ctx context.Context) {
+			tc = newBubbleCluster(t, nil, "berlin", "paris", "rome")
+			tc.put(0, "a", "1")
+			db := tc.members[0].db
 
-		// Start a View that blocks, and a Watch.
-		done := make(chan struct{}, 2)
-		go func() {
-			viewErr = db.View(func(tx *Tx) error {
-				close(inView)
-				<-finishView
-				if value, ok := tx.Get([]byte("a")); !ok || string(value) != "1" {
-					return fmt.Errorf("the View's snapshot is gone: %q", value)
+			// Start a View that blocks, and a Watch.
+			done := make(chan struct{}, 2)
+			go func() {
+				viewErr = db.View(func(tx *Tx) error {
+					close(inView)
+					<-finishView
+					if value, ok := tx.Get([]byte("a")); !ok || string(value) != "1" {
+						return fmt.Errorf("the View's snapshot is gone: %q", value)
+					}
+					return nil
+				})
+				done <- struct{}{}
+			}()
+
+			synced := make(chan struct{})
+			go func() {
+				for c, err := range db.Watch(ctx, nil) {
+					if c.Kind == Synced {
+						close(synced)
+					}
+					watchErr = err
 				}
-				return nil
+				done <- struct{}{}
+			}()
+			<-inView
+			<-synced
+
+			// Close rejects new calls at once, but waits for the View.
+			closed := make(chan error, 1)
+			go func() { closed <- db.Close() }()
+			tc.waitFor("new calls to be refused", func() bool {
+				return errors.Is(db.View(func(*Tx) error { return nil }), raftnet.ErrClosed)
 			})
-			done <- struct{}{}
-		}()
-
-		synced := make(chan struct{})
-		go func() {
-			for c, err := range db.Watch(ctx, nil) {
-				if c.Kind == Synced {
-					close(synced)
-				}
-				watchErr = err
+			select {
+			case <-closed:
+				t.Error("Close did not wait for the View")
+			default:
 			}
-			done <- struct{}{}
-		}()
-		<-inView
-		<-synced
 
-		// Close rejects new calls at once, but waits for the View.
-		closed := make(chan error, 1)
-		go func() { closed <- db.Close() }()
-		tc.waitFor("new calls to be refused", func() bool {
-			return errors.Is(db.View(func(*Tx) error { return nil }), raftnet.ErrClosed)
+			close(finishView)
+			tc.noError(<-closed)
+			<-done
+			<-done
+			tc.members[0].db = nil
+			tc.close()
 		})
-		select {
-		case <-closed:
-			t.Error("Close did not wait for the View")
-		default:
+
+		if viewErr != nil || !errors.Is(watchErr, raftnet.ErrClosed) {
+			t.Errorf("got View error %v and Watch error %v, want nil and ErrClosed", viewErr, watchErr)
 		}
-
-		close(finishView)
-		tc.noError(<-closed)
-		<-done
-		<-done
-		tc.members[0].db = nil
-		tc.close()
-	})
-
-	if viewErr != nil || !errors.Is(watchErr, raftnet.ErrClosed) {
-		t.Errorf("got View error %v and Watch error %v, want nil and ErrClosed", viewErr, watchErr)
-	}
-	tc.waitFor("no goroutine of the ledger to be left", func() bool {
-		var b strings.Builder
-		pprof.Lookup("goroutine").WriteTo(&b, 1)
-		for _, stack := range strings.Split(b.String(), "\n\n") {
-			inLedger := strings.Contains(stack, "valise/replication") && !strings.Contains(stack, "TestCloseLeaves")
-			inLibrary := strings.Contains(stack, "hashicorp/raft") || strings.Contains(stack, "pebble")
-			if strings.Contains(stack, label) && (inLedger || inLibrary) {
-				return false
+		tc.waitFor("no goroutine of the ledger to be left", func() bool {
+			var b strings.Builder
+			pprof.Lookup("goroutine").WriteTo(&b, 1)
+			for _, stack := range strings.Split(b.String(), "\n\n") {
+				inLedger := strings.Contains(stack, "valise/replication") && !strings.Contains(stack, "TestCloseLeaves")
+				inLibrary := strings.Contains(stack, "hashicorp/raft") || strings.Contains(stack, "pebble")
+				if strings.Contains(stack, label) && (inLedger || inLibrary) {
+					return false
+				}
 			}
-		}
-		return true
+			return true
+		})
 	})
 }
 
 // A node resets the streams of a peer that is in neither Raft's configuration nor the list given to SetServers.
 func TestNonServersAreRejected(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin")
-	m, outsider := tc.members[0], newTestNetwork(t)
-	outsider.host.Peerstore().AddAddrs(m.id(), m.network.host.Addrs(), time.Hour)
-	requestReadIndex := func() error {
-		c := raftnet.NewCaller(outsider, freshHandshaker(t))
-		defer c.Close()
-		request := append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)
-		_, _, err := c.Call(tc.ctx(), m.id(), raftnet.SealFrame(request), nil)
-		return err
-	}
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin")
+		m, outsider := tc.members[0], newTestNetwork(t, tc.memory)
+		outsider.host.Peerstore().AddAddrs(m.id(), m.network.host.Addrs(), time.Hour)
+		requestReadIndex := func() error {
+			c := raftnet.NewCaller(outsider, freshHandshaker(t))
+			defer c.Close()
+			request := append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)
+			_, _, err := c.Call(tc.ctx(), m.id(), raftnet.SealFrame(request), nil)
+			return err
+		}
 
-	if err := requestReadIndex(); err == nil {
-		t.Error("a non-server got a read index")
-	}
-	s, err := outsider.Dial(tc.ctx(), m.id(), raftnet.ProtoRaft)
-	tc.noError(err)
-	if _, err := s.Read(make([]byte, 1)); err == nil {
-		t.Error("a non-server's Raft stream was served")
-	}
+		if err := requestReadIndex(); err == nil {
+			t.Error("a non-server got a read index")
+		}
+		s, err := outsider.Dial(tc.ctx(), m.id(), raftnet.ProtoRaft)
+		tc.noError(err)
+		if _, err := s.Read(make([]byte, 1)); err == nil {
+			t.Error("a non-server's Raft stream was served")
+		}
 
-	m.db.SetServers(append(tc.servers(), Server{ID: outsider.host.ID(), Site: "rome"}))
-	tc.noError(requestReadIndex())
-	m.db.SetServers(tc.servers())
-	tc.waitFor("it to be dropped again", func() bool { return requestReadIndex() != nil })
+		m.db.SetServers(append(tc.servers(), Server{ID: outsider.host.ID(), Site: "rome"}))
+		tc.noError(requestReadIndex())
+		m.db.SetServers(tc.servers())
+		tc.waitFor("it to be dropped again", func() bool { return requestReadIndex() != nil })
 
-	// A node may propose only under its own ID.
-	g := codec.AppendGroup(nil, "another node", 1, 1, [][]byte{codec.EncodeProposal(&codec.Proposal{Seq: 1})})
-	status, _ := m.db.leader.handleRequest(tc.ctx(), m.id(), append([]byte{raftnet.RequestPropose}, g...))
-	if status != raftnet.StatusRefused {
-		t.Errorf("proposal under another node's ID: got status %d", status)
-	}
+		// A node may propose only under its own ID.
+		g := codec.AppendGroup(nil, "another node", 1, 1, [][]byte{codec.EncodeProposal(&codec.Proposal{Seq: 1})})
+		status, _ := m.db.leader.handleRequest(tc.ctx(), m.id(), append([]byte{raftnet.RequestPropose}, g...))
+		if status != raftnet.StatusRefused {
+			t.Errorf("proposal under another node's ID: got status %d", status)
+		}
+	})
 }
 
 // A handshake may have to write to disk. If the disk fails at that moment, the handshake blocks for ever, and Close
@@ -227,7 +232,7 @@ func TestCloseDuringBlockedHandshake(t *testing.T) {
 	tc := newTestCluster(t, nil, "berlin")
 	db := tc.members[0].db
 	inHandshake := make(chan struct{})
-	outsider := newTestNetwork(t).host.ID()
+	outsider := newTestNetwork(t, nil).host.ID()
 	db.handshaker.Check = func(peer.ID, raftnet.Hello) error {
 		db.fatal.Report(errDisk)
 		close(inHandshake)
@@ -261,7 +266,7 @@ func TestOpenOnFailingDisk(t *testing.T) {
 
 // openFailing makes the disk fail at operation first, first+step and so on, until Open succeeds.
 func openFailing(t *testing.T, first, step int64) {
-	network := newTestNetwork(t)
+	network := newTestNetwork(t, nil)
 	mem := crashableDisk(t)
 	c := testConfig(t, network, "/data/ledger", "berlin")
 	c.FS = mem
@@ -296,7 +301,7 @@ func openFailing(t *testing.T, first, step int64) {
 // An unreadable log record must cause an error. If it reached Raft, the whole process would panic.
 func TestOpenWithUnreadableLog(t *testing.T) {
 	t.Parallel()
-	c := testConfig(t, newTestNetwork(t), t.TempDir()+"/ledger", "berlin")
+	c := testConfig(t, newTestNetwork(t, nil), t.TempDir()+"/ledger", "berlin")
 	if err := Create(c, true); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -185,12 +186,14 @@ func runWithFaults(
 // Mixes writing Updates, read-only Updates and Views after ReadIndex, on all nodes.
 func TestHistoryIsLinearizable(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, func(_ int, c *Config) { c.WriteTimeout = 5 * time.Second }, "berlin", "paris", "rome")
-	var seq atomic.Int64
-	keys := []string{"x", "y", "z"}
-	runWithFaults(t, tc, func(_ int, db *DB, random *rand.Rand) (op operation) {
-		op.in, op.out, op.shouldRecord = doRegisterOp(t, db, keys[random.IntN(len(keys))], random.IntN(3), &seq)
-		return op
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, func(_ int, c *Config) { c.WriteTimeout = 5 * time.Second }, "berlin", "paris", "rome")
+		var seq atomic.Int64
+		keys := []string{"x", "y", "z"}
+		runWithFaults(t, tc, func(_ int, db *DB, random *rand.Rand) (op operation) {
+			op.in, op.out, op.shouldRecord = doRegisterOp(t, db, keys[random.IntN(len(keys))], random.IntN(3), &seq)
+			return op
+		})
 	})
 }
 

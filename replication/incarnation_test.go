@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 )
 
 // checkpoint stops node i, copies its directory, restarts it and runs work. The returned function rolls the node back
@@ -56,21 +57,23 @@ func (tc *testCluster) checkWrites(i, n int) {
 // is undone.
 func TestWritesAfterDirectoryRollback(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "berlin", "berlin")
-	tc.makeLeader(0)
-	restore := tc.checkpoint(2, func() {
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "berlin", "berlin")
+		tc.makeLeader(0)
+		restore := tc.checkpoint(2, func() {
+			for i := range 100 {
+				tc.put(2, fmt.Sprint("old", i), "x")
+			}
+		})
+		restore()
+
+		tc.checkWrites(2, 150)
 		for i := range 100 {
-			tc.put(2, fmt.Sprint("old", i), "x")
+			if _, ok := get(tc.members[2].db, fmt.Sprint("old", i)); !ok {
+				t.Fatalf("old%d is gone", i)
+			}
 		}
 	})
-	restore()
-
-	tc.checkWrites(2, 150)
-	for i := range 100 {
-		if _, ok := get(tc.members[2].db, fmt.Sprint("old", i)); !ok {
-			t.Fatalf("old%d is gone", i)
-		}
-	}
 }
 
 // If the node's memory is rolled back too, or its clock is wrong, it reuses the IDs of its writes. An ID consists of an
@@ -114,26 +117,28 @@ func TestWritesAfterMemoryRollback(t *testing.T) {
 // The state can be ahead of the log after a power failure, or if a running node's directory was copied log first.
 func TestOpenWithLostLogTail(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "berlin", "berlin")
-	tc.makeLeader(0)
-	tc.put(2, "early", "x")
-	tc.stop(2)
-	dir := tc.members[2].conf.Dir
-	log := filepath.Join(t.TempDir(), "log")
-	tc.noError(os.CopyFS(log, os.DirFS(filepath.Join(dir, nameLog))))
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "berlin", "berlin")
+		tc.makeLeader(0)
+		tc.put(2, "early", "x")
+		tc.stop(2)
+		dir := tc.members[2].conf.Dir
+		log := filepath.Join(t.TempDir(), "log")
+		tc.noError(os.CopyFS(log, os.DirFS(filepath.Join(dir, nameLog))))
 
-	tc.start(2)
-	for i := range 50 {
-		tc.put(2, fmt.Sprint("k", i), "x")
-	}
-	tc.stop(2)
+		tc.start(2)
+		for i := range 50 {
+			tc.put(2, fmt.Sprint("k", i), "x")
+		}
+		tc.stop(2)
 
-	// Combine the old log with the new state.
-	tc.noError(os.RemoveAll(filepath.Join(dir, nameLog)))
-	tc.noError(os.CopyFS(filepath.Join(dir, nameLog), os.DirFS(log)))
-	tc.start(2)
-	tc.checkWrites(2, 30)
-	if _, ok := get(tc.members[2].db, "k49"); !ok {
-		t.Error("an applied entry was lost")
-	}
+		// Combine the old log with the new state.
+		tc.noError(os.RemoveAll(filepath.Join(dir, nameLog)))
+		tc.noError(os.CopyFS(filepath.Join(dir, nameLog), os.DirFS(log)))
+		tc.start(2)
+		tc.checkWrites(2, 30)
+		if _, ok := get(tc.members[2].db, "k49"); !ok {
+			t.Error("an applied entry was lost")
+		}
+	})
 }

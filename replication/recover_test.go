@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,96 +27,98 @@ import (
 // Former members that return stop with an error and cannot be opened again.
 func TestRecover(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "paris", "rome")
-	for i := range 30 {
-		tc.put(i%3, fmt.Sprint("k", i), "x")
-	}
-	for _, m := range tc.members {
-		tc.noError(m.db.ReadIndex(tc.ctx()))
-	}
-	survivor := tc.follower()
-	want := dump(tc.members[survivor].db)
-	for i := range tc.members {
-		tc.stop(i)
-	}
-
-	// Recoverable predicts the report of Recover, except for the recovery's number.
-	start := time.Now()
-	predicted, err := Recoverable(tc.members[survivor].conf)
-	tc.noError(err)
-	got, err := Recover(tc.members[survivor].conf)
-	tc.noError(err)
-	validPosition := got.Applied != 0 && got.Last >= got.Applied && got.LastTerm >= got.AppliedTerm
-	recent := !got.LastTime.After(start) && start.Sub(got.LastTime) <= testTimeout
-	if got.Number != 1 || len(got.Servers) != 3 || !validPosition || !recent {
-		t.Errorf("got %+v, want recovery 1 of 3 servers, with a valid and recent last entry", got)
-	}
-	predicted.Number++
-	if cmp.Diff(predicted, got) != "" {
-		t.Errorf("Recoverable and Recover differ: %s", cmp.Diff(predicted, got))
-	}
-	for _, s := range got.Servers {
-		if !s.Voter || !slices.ContainsFunc(tc.members, func(m *member) bool { return m.id() == s.ID }) {
-			t.Errorf("got server %+v, want a voter of the old cluster", s)
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "paris", "rome")
+		for i := range 30 {
+			tc.put(i%3, fmt.Sprint("k", i), "x")
 		}
-	}
-
-	// Repeating the recovery returns the same report.
-	again, err := Recover(tc.members[survivor].conf)
-	tc.noError(err)
-	if diff := cmp.Diff(got, again); diff != "" {
-		t.Errorf("repeated: %s", diff)
-	}
-
-	// The survivor has all data and accepts writes.
-	db := tc.startAlone(survivor)
-	tc.noError(db.ReadIndex(tc.ctx()))
-	if diff := cmp.Diff(want, dump(db)); diff != "" {
-		t.Error(diff)
-	}
-	tc.put(survivor, "after", "x")
-	if n := db.Status().Recovery; n != 1 {
-		t.Errorf("Status.Recovery = %d, want 1", n)
-	}
-
-	// The former majority returns. It may elect a leader, but stops once it contacts the recovered node.
-	var formerMembers []int
-	for i, m := range tc.members {
-		if i != survivor {
-			tc.start(i)
-			formerMembers = append(formerMembers, i)
-			defer func() { m.db = nil }()
+		for _, m := range tc.members {
+			tc.noError(m.db.ReadIndex(tc.ctx()))
 		}
-	}
-	for _, i := range formerMembers {
-		tc.expectSuperseded(i)
-	}
-	tc.put(survivor, "still writable", "x")
-	if n := len(db.Status().Servers); n != 1 {
-		t.Errorf("got %d servers, want 1", n)
-	}
+		survivor := tc.follower()
+		want := dump(tc.members[survivor].db)
+		for i := range tc.members {
+			tc.stop(i)
+		}
 
-	// A new node adopts the recovery generation.
-	joined := tc.join("madrid", false)
-	tc.waitFor("the new node to vote", func() bool { return countVoters(db.Status()) == 2 })
-	tc.put(joined, "joined", "x")
-	gotGen, wantGen := tc.members[joined].db.generation.current(), db.generation.current()
-	if gotGen.Compare(wantGen) != 0 || gotGen.Number != 1 {
-		t.Errorf("got generation %v, want %v with number 1", gotGen, wantGen)
-	}
-	if got := *tc.members[joined].db.machine.appliedGen.Load(); got.Compare(db.generation.current()) != 0 {
-		t.Errorf("applied generation is %v", got)
-	}
+		// Recoverable predicts the report of Recover, except for the recovery's number.
+		start := time.Now()
+		predicted, err := Recoverable(tc.members[survivor].conf)
+		tc.noError(err)
+		got, err := Recover(tc.members[survivor].conf)
+		tc.noError(err)
+		validPosition := got.Applied != 0 && got.Last >= got.Applied && got.LastTerm >= got.AppliedTerm
+		recent := !got.LastTime.After(start) && start.Sub(got.LastTime) <= testTimeout
+		if got.Number != 1 || len(got.Servers) != 3 || !validPosition || !recent {
+			t.Errorf("got %+v, want recovery 1 of 3 servers, with a valid and recent last entry", got)
+		}
+		predicted.Number++
+		if cmp.Diff(predicted, got) != "" {
+			t.Errorf("Recoverable and Recover differ: %s", cmp.Diff(predicted, got))
+		}
+		for _, s := range got.Servers {
+			if !s.Voter || !slices.ContainsFunc(tc.members, func(m *member) bool { return m.id() == s.ID }) {
+				t.Errorf("got server %+v, want a voter of the old cluster", s)
+			}
+		}
 
-	// A former member can be recovered only if it cannot probe the running cluster.
-	other := tc.members[formerMembers[0]].conf
-	if _, err := Recover(other); !errors.Is(err, ErrAlive) {
-		t.Errorf("recover a former member while the cluster is running: got %v, want ErrAlive", err)
-	}
-	other.Network = nil // without a network, it cannot probe the others
-	if _, err := Recover(other); err != nil {
-		t.Errorf("recovering the other half: %v", err)
-	}
+		// Repeating the recovery returns the same report.
+		again, err := Recover(tc.members[survivor].conf)
+		tc.noError(err)
+		if diff := cmp.Diff(got, again); diff != "" {
+			t.Errorf("repeated: %s", diff)
+		}
+
+		// The survivor has all data and accepts writes.
+		db := tc.startAlone(survivor)
+		tc.noError(db.ReadIndex(tc.ctx()))
+		if diff := cmp.Diff(want, dump(db)); diff != "" {
+			t.Error(diff)
+		}
+		tc.put(survivor, "after", "x")
+		if n := db.Status().Recovery; n != 1 {
+			t.Errorf("Status.Recovery = %d, want 1", n)
+		}
+
+		// The former majority returns. It may elect a leader, but stops once it contacts the recovered node.
+		var formerMembers []int
+		for i, m := range tc.members {
+			if i != survivor {
+				tc.start(i)
+				formerMembers = append(formerMembers, i)
+				defer func() { m.db = nil }()
+			}
+		}
+		for _, i := range formerMembers {
+			tc.expectSuperseded(i)
+		}
+		tc.put(survivor, "still writable", "x")
+		if n := len(db.Status().Servers); n != 1 {
+			t.Errorf("got %d servers, want 1", n)
+		}
+
+		// A new node adopts the recovery generation.
+		joined := tc.join("madrid", false)
+		tc.waitFor("the new node to vote", func() bool { return countVoters(db.Status()) == 2 })
+		tc.put(joined, "joined", "x")
+		gotGen, wantGen := tc.members[joined].db.generation.current(), db.generation.current()
+		if gotGen.Compare(wantGen) != 0 || gotGen.Number != 1 {
+			t.Errorf("got generation %v, want %v with number 1", gotGen, wantGen)
+		}
+		if got := *tc.members[joined].db.machine.appliedGen.Load(); got.Compare(db.generation.current()) != 0 {
+			t.Errorf("applied generation is %v", got)
+		}
+
+		// A former member can be recovered only if it cannot probe the running cluster.
+		other := tc.members[formerMembers[0]].conf
+		if _, err := Recover(other); !errors.Is(err, ErrAlive) {
+			t.Errorf("recover a former member while the cluster is running: got %v, want ErrAlive", err)
+		}
+		other.Network = nil // without a network, it cannot probe the others
+		if _, err := Recover(other); err != nil {
+			t.Errorf("recovering the other half: %v", err)
+		}
+	})
 }
 
 // startAlone starts a node with only itself in its server list.
@@ -152,7 +155,7 @@ func (tc *testCluster) expectSuperseded(i int) {
 // join starts a new node and sets every running node's server list to the running nodes.
 func (tc *testCluster) join(site string, bootstrap bool, edit ...func(*Config)) int {
 	tc.Helper()
-	network := newTestNetwork(tc)
+	network := newTestNetwork(tc, tc.memory)
 	m := &member{network: network, conf: testConfig(tc, network, fmt.Sprintf("%s/new%d", tc.dir, len(tc.members)), site)}
 	for _, e := range edit {
 		e(&m.conf)
@@ -191,122 +194,130 @@ func (o newcomersExcept) IsNew(id peer.ID) bool {
 // order to catch up.
 func TestReturningNodeAcceptsUnknownLeader(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "paris", "rome")
-	known := tc.servers()
-	tc.put(0, "before", "x")
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "paris", "rome")
+		known := tc.servers()
+		tc.put(0, "before", "x")
 
-	tc.stop(2)
-	newNode := tc.join("madrid", false)
-	tc.waitFor("the new one to have a vote", func() bool { // it replaces the offline node, which is unlisted for now
-		return slices.ContainsFunc(tc.members[newNode].db.Status().Servers, func(s ServerStatus) bool {
-			return s.Voter && s.ID == tc.members[newNode].id()
+		tc.stop(2)
+		newNode := tc.join("madrid", false)
+		tc.waitFor("the new one to have a vote", func() bool { // it replaces the offline node, which is unlisted for now
+			return slices.ContainsFunc(tc.members[newNode].db.Status().Servers, func(s ServerStatus) bool {
+				return s.Voter && s.ID == tc.members[newNode].id()
+			})
 		})
-	})
-	all := tc.servers()
-	for _, m := range tc.members {
-		if m.db != nil {
-			m.db.SetServers(all)
+		all := tc.servers()
+		for _, m := range tc.members {
+			if m.db != nil {
+				m.db.SetServers(all)
+			}
 		}
-	}
-	tc.makeLeader(newNode)
+		tc.makeLeader(newNode)
 
-	returning := tc.members[2]
-	returning.conf.Newcomers = newcomersExcept(known)
-	db, err := Open(tc.ctx(), returning.conf)
-	tc.noError(err)
-	returning.db = db
-	db.SetServers(known)
-	tc.waitFor("it to catch up", func() bool { return db.Status().Quorum })
-	tc.put(2, "after", "x")
+		returning := tc.members[2]
+		returning.conf.Newcomers = newcomersExcept(known)
+		db, err := Open(tc.ctx(), returning.conf)
+		tc.noError(err)
+		returning.db = db
+		db.SetServers(known)
+		tc.waitFor("it to catch up", func() bool { return db.Status().Quorum })
+		tc.put(2, "after", "x")
+	})
 }
 
 // If two nodes are recovered separately, one of them stops as soon as they connect, whichever side dials.
 func TestOneOfTwoRecoveredNodesStops(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "paris", "rome")
-	for i := range tc.members {
-		tc.stop(i)
-	}
-	for i := range 2 {
-		_, err := Recover(tc.members[i].conf)
-		tc.noError(err)
-		tc.isolate(i)
-		tc.startAlone(i)
-		tc.put(i, fmt.Sprint("half", i), "x")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "paris", "rome")
+		for i := range tc.members {
+			tc.stop(i)
+		}
+		for i := range 2 {
+			_, err := Recover(tc.members[i].conf)
+			tc.noError(err)
+			tc.isolate(i)
+			tc.startAlone(i)
+			tc.put(i, fmt.Sprint("half", i), "x")
+		}
 
-	lower, higher := 0, 1
-	if tc.members[0].db.generation.current().Compare(tc.members[1].db.generation.current()) > 0 {
-		lower, higher = 1, 0
-	}
-	for i := range 3 {
-		tc.reconnect(i)
-	}
+		lower, higher := 0, 1
+		if tc.members[0].db.generation.current().Compare(tc.members[1].db.generation.current()) > 0 {
+			lower, higher = 1, 0
+		}
+		for i := range 3 {
+			tc.reconnect(i)
+		}
 
-	// The higher generation dials, so the lower learns of it from an incoming stream.
-	db := tc.members[higher].db
-	tc.members[lower].db.SetServers(tc.servers())
-	request := append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)
-	_, _, err := db.caller.Call(tc.ctx(), tc.members[lower].id(), raftnet.SealFrame(request), nil)
-	if !errors.Is(err, raftnet.ErrNotSent) {
-		t.Errorf("got %v, want ErrNotSent", err)
-	}
-	tc.expectSuperseded(lower)
-	tc.put(higher, "still writable", "x")
+		// The higher generation dials, so the lower learns of it from an incoming stream.
+		db := tc.members[higher].db
+		tc.members[lower].db.SetServers(tc.servers())
+		request := append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)
+		_, _, err := db.caller.Call(tc.ctx(), tc.members[lower].id(), raftnet.SealFrame(request), nil)
+		if !errors.Is(err, raftnet.ErrNotSent) {
+			t.Errorf("got %v, want ErrNotSent", err)
+		}
+		tc.expectSuperseded(lower)
+		tc.put(higher, "still writable", "x")
+	})
 }
 
 // A superseded replica can itself be recovered, and then has the later generation.
 func TestRecoverSupersededReplica(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "paris", "rome")
-	for i := range tc.members {
-		tc.stop(i)
-	}
-	_, err := Recover(tc.members[0].conf)
-	tc.noError(err)
-	tc.startAlone(0)
-	tc.start(1)
-	tc.expectSuperseded(1)
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "paris", "rome")
+		for i := range tc.members {
+			tc.stop(i)
+		}
+		_, err := Recover(tc.members[0].conf)
+		tc.noError(err)
+		tc.startAlone(0)
+		tc.start(1)
+		tc.expectSuperseded(1)
 
-	if _, err := Recover(tc.members[1].conf); !errors.Is(err, ErrAlive) {
-		t.Errorf("while the recovered node is running: got %v, want ErrAlive", err)
-	}
-	tc.stop(0)
-	got, err := Recover(tc.members[1].conf)
-	tc.noError(err)
-	if got.Number != 2 {
-		t.Errorf("got recovery %d, want 2", got.Number)
-	}
-	tc.startAlone(1)
-	tc.put(1, "a", "1")
+		if _, err := Recover(tc.members[1].conf); !errors.Is(err, ErrAlive) {
+			t.Errorf("while the recovered node is running: got %v, want ErrAlive", err)
+		}
+		tc.stop(0)
+		got, err := Recover(tc.members[1].conf)
+		tc.noError(err)
+		if got.Number != 2 {
+			t.Errorf("got recovery %d, want 2", got.Number)
+		}
+		tc.startAlone(1)
+		tc.put(1, "a", "1")
 
-	tc.start(0)
-	tc.members[1].db.caller.Call(tc.ctx(), tc.members[0].id(),
-		raftnet.SealFrame(append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)), nil)
-	tc.expectSuperseded(0)
+		tc.start(0)
+		tc.members[1].db.caller.Call(tc.ctx(), tc.members[0].id(),
+			raftnet.SealFrame(append(raftnet.Frame(raftnet.RequestReadIndex, 1), raftnet.ReadIndexNow)), nil)
+		tc.expectSuperseded(0)
+	})
 }
 
 func TestRecoverErrors(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin")
-	if _, err := Recover(tc.members[0].conf); err == nil {
-		t.Error("recovered a running node")
-	}
-	tc.stop(0)
-	if _, err := Recover(tc.members[0].conf); !errors.Is(err, ErrWhole) {
-		t.Errorf("only voter: got %v, want ErrWhole", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin")
+		if _, err := Recover(tc.members[0].conf); err == nil {
+			t.Error("recovered a running node")
+		}
+		tc.stop(0)
+		if _, err := Recover(tc.members[0].conf); !errors.Is(err, ErrWhole) {
+			t.Errorf("only voter: got %v, want ErrWhole", err)
+		}
 
-	c := testConfig(t, newTestNetwork(t), t.TempDir()+"/ledger", "berlin")
-	if _, err := Recover(c); !errors.Is(err, ErrNoLedger) {
-		t.Errorf("no directory: got %v, want ErrNoLedger", err)
-	}
-	tc.noError(Create(c, false))
-	if _, err := Recover(c); !errors.Is(err, ErrNoLedger) {
-		t.Errorf("never added: got %v, want ErrNoLedger", err)
-	}
-	tc.start(0)
-	tc.put(0, "a", "1")
+		c := testConfig(t, newTestNetwork(t, tc.memory), t.TempDir()+"/ledger", "berlin")
+		if _, err := Recover(c); !errors.Is(err, ErrNoLedger) {
+			t.Errorf("no directory: got %v, want ErrNoLedger", err)
+		}
+		tc.noError(Create(c, false))
+		if _, err := Recover(c); !errors.Is(err, ErrNoLedger) {
+			t.Errorf("never added: got %v, want ErrNoLedger", err)
+		}
+		tc.start(0)
+		tc.put(0, "a", "1")
+	})
 }
 
 // A crash between any two writes leaves Recover either complete or without effect, and it can be repeated. This also
@@ -387,52 +398,54 @@ func TestRecoverIsAtomic(t *testing.T) {
 // rolling restart.
 func TestMajorityRejectsUnnecessaryRecovery(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "berlin", "paris", "paris")
-	leaderIndex := tc.leader()
-	recovered := slices.IndexFunc(tc.members, func(m *member) bool { return !tc.members[leaderIndex].db.hasVote(m.id()) })
-	tc.stop(recovered)
-	conf := tc.members[recovered].conf
-	if _, err := Recover(conf); !errors.Is(err, ErrAlive) {
-		t.Errorf("while the others have a leader: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "berlin", "paris", "paris")
+		leaderIndex := tc.leader()
+		recovered := slices.IndexFunc(tc.members, func(m *member) bool { return !tc.members[leaderIndex].db.hasVote(m.id()) })
+		tc.stop(recovered)
+		conf := tc.members[recovered].conf
+		if _, err := Recover(conf); !errors.Is(err, ErrAlive) {
+			t.Errorf("while the others have a leader: %v", err)
+		}
 
-	conf.Network = nil // skip the probe, as in a partition
-	_, err := Recover(conf)
-	tc.noError(err)
-	tc.put(leaderIndex, "since", "x")
-	if _, err := Open(tc.ctx(), tc.members[recovered].conf); !errors.Is(err, ErrAlive) {
-		t.Errorf("Open while the majority is running: got %v, want ErrAlive", err)
-	}
+		conf.Network = nil // skip the probe, as in a partition
+		_, err := Recover(conf)
+		tc.noError(err)
+		tc.put(leaderIndex, "since", "x")
+		if _, err := Open(tc.ctx(), tc.members[recovered].conf); !errors.Is(err, ErrAlive) {
+			t.Errorf("Open while the majority is running: got %v, want ErrAlive", err)
+		}
 
-	// The recovered node can open only while it cannot reach the others.
-	tc.isolate(recovered)
-	db, err := Open(tc.ctx(), tc.members[recovered].conf)
-	tc.noError(err)
-	defer db.Close()
-	tc.reconnect(recovered)
-	db.SetServers(tc.servers()) // as a leader, it now contacts all of them
+		// The recovered node can open only while it cannot reach the others.
+		tc.isolate(recovered)
+		db, err := Open(tc.ctx(), tc.members[recovered].conf)
+		tc.noError(err)
+		defer db.Close()
+		tc.reconnect(recovered)
+		db.SetServers(tc.servers()) // as a leader, it now contacts all of them
 
-	// Every other node rejects it, before and after a restart.
-	others := slices.DeleteFunc(tc.servers(), func(s Server) bool { return s.ID == conf.ID })
-	for range 2 {
+		// Every other node rejects it, before and after a restart.
+		others := slices.DeleteFunc(tc.servers(), func(s Server) bool { return s.ID == conf.ID })
+		for range 2 {
+			for _, s := range others {
+				i := slices.IndexFunc(tc.members, func(m *member) bool { return m.id() == s.ID })
+				m := tc.members[i]
+				tc.waitFor("the recovered node to be rejected", func() bool {
+					return slices.Contains(m.db.Status().Apart, conf.ID)
+				})
+				tc.put(i, "still writable", "x")
+				tc.stop(i)
+				tc.start(i)
+			}
+		}
+
 		for _, s := range others {
 			i := slices.IndexFunc(tc.members, func(m *member) bool { return m.id() == s.ID })
-			m := tc.members[i]
-			tc.waitFor("the recovered node to be rejected", func() bool {
-				return slices.Contains(m.db.Status().Apart, conf.ID)
-			})
-			tc.put(i, "still writable", "x")
-			tc.stop(i)
-			tc.start(i)
+			if _, ok := get(tc.members[i].db, "since"); !ok {
+				t.Error("an acknowledged write was lost")
+			}
 		}
-	}
-
-	for _, s := range others {
-		i := slices.IndexFunc(tc.members, func(m *member) bool { return m.id() == s.ID })
-		if _, ok := get(tc.members[i].db, "since"); !ok {
-			t.Error("an acknowledged write was lost")
-		}
-	}
+	})
 }
 
 // All nodes are stopped and one is recovered by mistake. Whichever side starts first remains the cluster.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -36,7 +37,7 @@ func TestOpenWithEmptyLog(t *testing.T) {
 	}
 	for name, c := range tests {
 		mem := crashableDisk(t)
-		conf := testConfig(t, newTestNetwork(t), "/data/ledger", "berlin")
+		conf := testConfig(t, newTestNetwork(t, nil), "/data/ledger", "berlin")
 		conf.FS = mem
 		if err := Create(conf, false); err != nil {
 			t.Fatal(err)
@@ -115,22 +116,24 @@ func TestCrashLosesNoAcknowledgedWrite(t *testing.T) {
 
 func TestRestartReplaysNothing(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin")
-	for i := range 100 {
-		tc.put(0, fmt.Sprint("k", i), "x")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin")
+		for i := range 100 {
+			tc.put(0, fmt.Sprint("k", i), "x")
+		}
 
-	tc.stop(0)
-	tc.start(0)
-	db := tc.members[0].db
-	if n := len(dump(db)); n != 100 {
-		t.Errorf("%d keys before any entry was applied, want 100", n)
-	}
-	tc.noError(db.ReadIndex(tc.ctx()))
-	// Allow for the few entries that the election adds.
-	if n := db.Status().Entries; n > 5 {
-		t.Errorf("%d entries were applied again", n)
-	}
+		tc.stop(0)
+		tc.start(0)
+		db := tc.members[0].db
+		if n := len(dump(db)); n != 100 {
+			t.Errorf("%d keys before any entry was applied, want 100", n)
+		}
+		tc.noError(db.ReadIndex(tc.ctx()))
+		// Allow for the few entries that the election adds.
+		if n := db.Status().Entries; n > 5 {
+			t.Errorf("%d entries were applied again", n)
+		}
+	})
 }
 
 // frequentSnapshots configures frequent snapshots with almost no trailing log.
@@ -169,64 +172,66 @@ func TestCrashAfterSnapshot(t *testing.T) {
 // A node that needs compacted entries receives a snapshot, switches its readers to it, and continues from there.
 func TestSnapshotInstall(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, func(_ int, c *Config) { frequentSnapshots(c) }, "berlin", "paris", "rome")
-	tc.put(0, "gone", "x")
-	follower := tc.follower()
-	db := tc.members[follower].db
-	tc.noError(db.ReadIndex(tc.ctx()))
-	old, err := db.states.acquire() // as a long View would
-	tc.noError(err)
-	snap := pebbleutil.Unwrap(old.pdb).NewSnapshot()
-	release := sync.OnceFunc(func() {
-		tc.noError(snap.Close())
-		db.states.release(old)
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, func(_ int, c *Config) { frequentSnapshots(c) }, "berlin", "paris", "rome")
+		tc.put(0, "gone", "x")
+		follower := tc.follower()
+		db := tc.members[follower].db
+		tc.noError(db.ReadIndex(tc.ctx()))
+		old, err := db.states.acquire() // as a long View would
+		tc.noError(err)
+		snap := pebbleutil.Unwrap(old.pdb).NewSnapshot()
+		release := sync.OnceFunc(func() {
+			tc.noError(snap.Close())
+			db.states.release(old)
+		})
+		t.Cleanup(release) // or Close would wait for it
+
+		// Partition the follower until the leader has compacted the entries that it needs.
+		tc.isolate(follower)
+		leaderIndex := tc.leader()
+		tc.waitFor("another leader", func() bool { leaderIndex = tc.leader(); return leaderIndex != follower })
+		tc.noError(tc.members[leaderIndex].db.Update(tc.ctx(), func(tx *Tx) error { tx.Delete([]byte("gone")); return nil }))
+		last := db.raft.LastIndex()
+		i := 0
+		tc.waitFor("the log to be compacted", func() bool {
+			tc.put(leaderIndex, fmt.Sprint("k", i), "x")
+			i++
+			first, _ := tc.members[leaderIndex].db.log.FirstIndex()
+			return first > last+10
+		})
+
+		tc.reconnect(follower)
+		tc.waitFor("the follower to install the snapshot", func() bool { return db.ReadIndex(tc.ctx()) == nil })
+		if diff := cmp.Diff(dump(tc.members[leaderIndex].db), dump(db)); diff != "" {
+			t.Error(diff)
+		}
+		if st, _ := db.states.acquire(); st == old {
+			t.Error("no snapshot was installed")
+		} else {
+			db.states.release(st)
+		}
+
+		// The old state stays readable until its last reader is done, and is then removed.
+		if index, _, err := readApplied(snap); err != nil || index == 0 {
+			t.Errorf("old state: %d, %v", index, err)
+		}
+		release()
+		tc.waitFor("the old state directory to be removed", func() bool {
+			_, err := os.Stat(db.dir.path(old.name))
+			return errors.Is(err, os.ErrNotExist)
+		})
+
+		// The installed state survives a restart.
+		tc.put(follower, "after", "x")
+		tc.stop(follower)
+		tc.start(follower)
+		tc.noError(tc.members[follower].db.ReadIndex(tc.ctx()))
+		tc.noError(tc.members[leaderIndex].db.ReadIndex(tc.ctx()))
+		if diff := cmp.Diff(dump(tc.members[leaderIndex].db), dump(tc.members[follower].db)); diff != "" {
+			t.Error(diff)
+		}
 	})
-	t.Cleanup(release) // or Close would wait for it
-
-	// Partition the follower until the leader has compacted the entries that it needs.
-	tc.isolate(follower)
-	leaderIndex := tc.leader()
-	tc.waitFor("another leader", func() bool { leaderIndex = tc.leader(); return leaderIndex != follower })
-	tc.noError(tc.members[leaderIndex].db.Update(tc.ctx(), func(tx *Tx) error { tx.Delete([]byte("gone")); return nil }))
-	last := db.raft.LastIndex()
-	i := 0
-	tc.waitFor("the log to be compacted", func() bool {
-		tc.put(leaderIndex, fmt.Sprint("k", i), "x")
-		i++
-		first, _ := tc.members[leaderIndex].db.log.FirstIndex()
-		return first > last+10
-	})
-
-	tc.reconnect(follower)
-	tc.waitFor("the follower to install the snapshot", func() bool { return db.ReadIndex(tc.ctx()) == nil })
-	if diff := cmp.Diff(dump(tc.members[leaderIndex].db), dump(db)); diff != "" {
-		t.Error(diff)
-	}
-	if st, _ := db.states.acquire(); st == old {
-		t.Error("no snapshot was installed")
-	} else {
-		db.states.release(st)
-	}
-
-	// The old state stays readable until its last reader is done, and is then removed.
-	if index, _, err := readApplied(snap); err != nil || index == 0 {
-		t.Errorf("old state: %d, %v", index, err)
-	}
-	release()
-	tc.waitFor("the old state directory to be removed", func() bool {
-		_, err := os.Stat(db.dir.path(old.name))
-		return errors.Is(err, os.ErrNotExist)
-	})
-
-	// The installed state survives a restart.
-	tc.put(follower, "after", "x")
-	tc.stop(follower)
-	tc.start(follower)
-	tc.noError(tc.members[follower].db.ReadIndex(tc.ctx()))
-	tc.noError(tc.members[leaderIndex].db.ReadIndex(tc.ctx()))
-	if diff := cmp.Diff(dump(tc.members[leaderIndex].db), dump(tc.members[follower].db)); diff != "" {
-		t.Error(diff)
-	}
 }
 
 // sendSnapshot writes a snapshot of from to the snapshot store of to and closes it, as Raft does. It omits Raft's last
@@ -306,36 +311,38 @@ func TestCrashBetweenSnapshotCloseAndRestore(t *testing.T) {
 // The metadata of a sent snapshot describes the current state, even though Raft requested an older snapshot.
 func TestSnapshotMetadataMatchesStream(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin", "paris")
-	tc.put(0, "a", "1")
-	db := tc.members[tc.leader()].db
-	tc.noError(db.raft.Snapshot().Error())
-	listed := must(db.snapshots.List())[0]
-	for i := range 20 {
-		tc.put(0, fmt.Sprint("later", i), "x")
-	}
-	tc.noError(db.ReadIndex(tc.ctx()))
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin", "paris")
+		tc.put(0, "a", "1")
+		db := tc.members[tc.leader()].db
+		tc.noError(db.raft.Snapshot().Error())
+		listed := must(db.snapshots.List())[0]
+		for i := range 20 {
+			tc.put(0, fmt.Sprint("later", i), "x")
+		}
+		tc.noError(db.ReadIndex(tc.ctx()))
 
-	meta, r, err := db.snapshots.Open(listed.ID)
-	tc.noError(err)
-	defer r.Close()
-	index, term, err := readStream(r, func(key, value []byte) error { return nil })
-	tc.noError(err)
-	if meta.Index != index || meta.Term != term || index < listed.Index+20 {
-		t.Errorf("meta %d/%d, stream %d/%d, listed %d", meta.Index, meta.Term, index, term, listed.Index)
-	}
-	if diff := cmp.Diff(db.raft.GetConfiguration().Configuration(), meta.Configuration); diff != "" {
-		t.Error(diff)
-	}
+		meta, r, err := db.snapshots.Open(listed.ID)
+		tc.noError(err)
+		defer r.Close()
+		index, term, err := readStream(r, func(key, value []byte) error { return nil })
+		tc.noError(err)
+		if meta.Index != index || meta.Term != term || index < listed.Index+20 {
+			t.Errorf("meta %d/%d, stream %d/%d, listed %d", meta.Index, meta.Term, index, term, listed.Index)
+		}
+		if diff := cmp.Diff(db.raft.GetConfiguration().Configuration(), meta.Configuration); diff != "" {
+			t.Error(diff)
+		}
 
-	// A stream that does not match its metadata is rejected.
-	st := must(db.states.acquire())
-	defer db.states.release(st)
-	sink := must(db.snapshots.Create(1, index+1000, term, meta.Configuration, 1, nil))
-	tc.noError(writeStream(sink, pebbleutil.Unwrap(st.pdb)))
-	if err := sink.Close(); !errors.Is(err, errStream) {
-		t.Errorf("another index: got %v", err)
-	}
+		// A stream that does not match its metadata is rejected.
+		st := must(db.states.acquire())
+		defer db.states.release(st)
+		sink := must(db.snapshots.Create(1, index+1000, term, meta.Configuration, 1, nil))
+		tc.noError(writeStream(sink, pebbleutil.Unwrap(st.pdb)))
+		if err := sink.Close(); !errors.Is(err, errStream) {
+			t.Errorf("another index: got %v", err)
+		}
+	})
 }
 
 // A log is emptied unless it continues the snapshot's history without a gap. The snapshot is at index 10 in term 2.
@@ -388,46 +395,48 @@ func TestLogIsReconciledWithSnapshot(t *testing.T) {
 // A corrupt snapshot stream is rejected, and the file CURRENT still names the old state.
 func TestCorruptSnapshotStreamIsRejected(t *testing.T) {
 	t.Parallel()
-	tc := newTestCluster(t, nil, "berlin")
-	for i := range 50 {
-		tc.put(0, fmt.Sprint("k", i), "value")
-	}
-	db := tc.members[0].db
-	st, err := db.states.acquire()
-	tc.noError(err)
-	defer db.states.release(st)
-	var whole strings.Builder
-	tc.noError(writeStream(&whole, pebbleutil.Unwrap(st.pdb)))
-	if size, err := streamSize(pebbleutil.Unwrap(st.pdb)); err != nil || size != int64(whole.Len()) {
-		t.Errorf("streamSize says %d, %v; it is %d", size, err, whole.Len())
-	}
-	before, err := db.dir.currentStateName()
-	tc.noError(err)
-
-	good := whole.String()
-	middle := len(good) / 2
-	tests := map[string]string{
-		"last byte missing":   good[:len(good)-1],
-		"second half missing": good[:middle],
-		"flipped bit":         good[:middle] + string(good[middle]^1) + good[middle+1:],
-		"extra byte":          good + "x",
-		"next version":        good[:len(streamMagic)] + "\x02" + good[len(streamMagic)+1:],
-	}
-	for name, data := range tests {
-		sink := must(db.snapshots.Create(1, 1000, 9, raft.Configuration{}, 1, nil))
-		_, err := io.Copy(sink, strings.NewReader(data))
-		if err == nil {
-			err = sink.Close()
-		} else {
-			sink.Cancel()
+	synctest.Test(t, func(t *testing.T) {
+		tc := newBubbleCluster(t, nil, "berlin")
+		for i := range 50 {
+			tc.put(0, fmt.Sprint("k", i), "value")
 		}
-		if err == nil {
-			t.Errorf("%s: was accepted", name)
+		db := tc.members[0].db
+		st, err := db.states.acquire()
+		tc.noError(err)
+		defer db.states.release(st)
+		var whole strings.Builder
+		tc.noError(writeStream(&whole, pebbleutil.Unwrap(st.pdb)))
+		if size, err := streamSize(pebbleutil.Unwrap(st.pdb)); err != nil || size != int64(whole.Len()) {
+			t.Errorf("streamSize says %d, %v; it is %d", size, err, whole.Len())
 		}
-	}
+		before, err := db.dir.currentStateName()
+		tc.noError(err)
 
-	if after, err := db.dir.currentStateName(); err != nil || after != before {
-		t.Errorf("CURRENT went from %s to %s (%v)", before, after, err)
-	}
-	tc.put(0, "still writable", "x")
+		good := whole.String()
+		middle := len(good) / 2
+		tests := map[string]string{
+			"last byte missing":   good[:len(good)-1],
+			"second half missing": good[:middle],
+			"flipped bit":         good[:middle] + string(good[middle]^1) + good[middle+1:],
+			"extra byte":          good + "x",
+			"next version":        good[:len(streamMagic)] + "\x02" + good[len(streamMagic)+1:],
+		}
+		for name, data := range tests {
+			sink := must(db.snapshots.Create(1, 1000, 9, raft.Configuration{}, 1, nil))
+			_, err := io.Copy(sink, strings.NewReader(data))
+			if err == nil {
+				err = sink.Close()
+			} else {
+				sink.Cancel()
+			}
+			if err == nil {
+				t.Errorf("%s: was accepted", name)
+			}
+		}
+
+		if after, err := db.dir.currentStateName(); err != nil || after != before {
+			t.Errorf("CURRENT went from %s to %s (%v)", before, after, err)
+		}
+		tc.put(0, "still writable", "x")
+	})
 }

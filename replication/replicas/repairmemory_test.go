@@ -25,6 +25,8 @@ import (
 
 // A node fetches a long missing list and as many roots in Incoming partitions, with a real ledger and network.
 // VALISE_SCALE overrides the number of files. The test is not parallel, because it measures the heap.
+//
+//test:norace
 func TestRepairMemoryIsFlat(t *testing.T) {
 	files := 50_000
 	if n, err := strconv.Atoi(os.Getenv("VALISE_SCALE")); err == nil {

@@ -35,7 +35,8 @@ import (
 type Config struct {
 	Key    crypto.PrivKey // by default, a new one
 	Gater  connmgr.ConnectionGater
-	Listen bool // on a TCP port of the loopback interface
+	Listen bool    // on a TCP port of the loopback interface
+	Memory *Memory // replaces TCP
 }
 
 // NewHost returns a host that dials TCP and QUIC, runs the identify and ping protocols, and has no resource limits.
@@ -80,6 +81,9 @@ func newTCPTransport(t testing.TB, c Config) transport.Transport {
 	must.OK(t, err)
 	connUpgrader, err := upgrader.New([]sec.SecureTransport{tls}, muxers, nil, nil, c.Gater)
 	must.OK(t, err)
+	if c.Memory != nil {
+		return &memoryTransport{c.Memory, connUpgrader}
+	}
 	overTCP, err := tcp.NewTCPTransport(connUpgrader, nil, nil)
 	must.OK(t, err)
 	return overTCP

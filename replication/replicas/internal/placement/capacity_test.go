@@ -44,6 +44,8 @@ func TestSharesFollowCapacities(t *testing.T) {
 }
 
 // The phases before refine read the same weights, and must not undo its moves.
+//
+//test:exhaustive
 func TestRefinedTableIsStable(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
