@@ -5,7 +5,7 @@ export GO
 # Released binaries are built without cgo, so that is also what is tested. It makes compiling and linking faster, too.
 # Only the race detector needs cgo, and with it a C compiler.
 export CGO_ENABLED := 0
-GO_TEST_RACE := CGO_ENABLED=1 $(GO) test -race
+WITH_CGO := CGO_ENABLED=1
 
 # Released binaries have no debug information either. Stack traces and profiles do not need it; for a debugger, use
 # "go build". The standard library keeps it, so that "go tool" need not compile that a second time.
@@ -19,8 +19,9 @@ export GOFLAGS := -trimpath $(NO_DEBUG_INFO) '-toolexec=$(TOOL_ENV)' $(shell $(G
 endif
 
 .PHONY: build cross packages release clients desktop addon page reference screenshots demo clean
-.PHONY: test test-cluster test-all test-long test-external test-mail test-login test-page race race-core release-check
-.PHONY: precompile-releases precompile-windows race-clusters test-install test-go-install check lint lint-web jitter bench fuzz soak chaos simulate models
+.PHONY: test test-cluster test-package test-all test-models test-long test-faults test-scale race race-core race-clusters
+.PHONY: test-external test-mail test-login test-page test-install test-go-install precompile-releases precompile-windows
+.PHONY: check lint lint-web release-check jitter bench fuzz soak chaos simulate models
 
 # Building
 
@@ -58,7 +59,7 @@ page: ## generate openapi.json and its TypeScript types, and bundle the scripts 
 	$(GO) generate ./node/web/driveapp ./node/web/filesserver
 
 reference: ## the command, configuration and metrics references in docs/reference
-	$(GO) test ./cmd/valise -run TestReferenceIsCurrent -update
+	$(GO) test -vet=off ./cmd/valise -run TestReferenceIsCurrent -update
 
 screenshots: ## the README's screenshots in docs/images, from Chromium
 	VALISE_PICTURES=$(CURDIR)/docs/images $(WITH_TOOLS) $(GO) test -vet=off -count=1 -tags external \
@@ -70,111 +71,104 @@ demo: build ## start three nodes at two sites and send a message through them; C
 clean:
 	rm -rf bin
 
-# Tests. Files without a build tag belong to "make test" and "make test-cluster", the others to the target named after their tag.
+# Tests. Build tags and marks such as "//test:exhaustive" decide which target runs a test. CONTRIBUTING.md describes them.
 
 PKG ?= ./...
 SUITES := ./testnet/internal/tests
 # Cluster tests mostly wait for other nodes, so more of them run at once than there are cores. "make lint" runs vet.
 TESTFLAGS := -vet=off -shuffle=on -timeout 20m -parallel 8
 TIER := $(GO) run ./internal/testutil/tiers
-# Installs the third-party programs that are missing, and runs its arguments with their paths in the environment.
-WITH_TOOLS := sh scripts/install-test-tools.sh
+# Installs the third-party programs of the current target, and runs its arguments with their paths in the environment.
+WITH_TOOLS = sh scripts/install-test-tools.sh $@
 RETRY := -retry
-EXTERNAL := $(WITH_TOOLS) $(TIER) $(RETRY) external
+EXTERNAL = $(WITH_TOOLS) $(TIER) $(RETRY) -tag external -only external
+LONG = $(WITH_TOOLS) $(TIER) -tag long -only long -except model
 
 # The packages whose tests start whole nodes, or many replicas.
-CLUSTER_PKG := /(integration|testnet|testnet/internal/tests/.*|cmd/valise|configgen|sitecmd|replication|replication/replicas)$$
-CLUSTER_PKG := /node(/(web/console|directory|federation|health|mail))?$$|$(CLUSTER_PKG)
-# One of their tests for each main job: mail, permissions, the drive, sync, backup, and the command line.
-END_TO_END := TestSendAndDownloadEndToEnd|TestRevocationInterruptsDownloads|TestConcurrentUploadsAreIndependentAndDurable
-END_TO_END := $(END_TO_END)|TestSyncKeepsIdentityAndMetadata|TestRestoreModel|TestDemoInstructionsWork
-END_TO_END_PKG := $(addprefix $(SUITES)/,mail permissions drive sync) ./node/backup/integration ./cmd/valise
-# Unit tests that try every case of a fault, or that simulate for a long time.
-EXHAUSTIVE := TestCrashAtAnyBucketStepLosesNothing|TestErrorAtAnyBucketStepLosesNothing|TestSealReusingMatchesSeal
-EXHAUSTIVE := $(EXHAUSTIVE)|TestEveryStepCanBeInterrupted|TestRefinedTableIsStable|TestSimulation
-EXHAUSTIVE := $(EXHAUSTIVE)|TestSavedHistories|TestRewriteWithLargeParts
+CLUSTER_PATTERN := /(integration|testnet|testnet/internal/tests/.*|cmd/valise|configgen|sitecmd|replication|replication/replicas)$$
+CLUSTER_PATTERN := /node(/(web/console|directory|federation|health|mail))?$$|$(CLUSTER_PATTERN)
+CLUSTER_PKG = $$($(GO) list ./... | grep -E '$(CLUSTER_PATTERN)')
+UNIT_PKG = $$($(GO) list ./... | grep -vE '$(CLUSTER_PATTERN)')
 
 test: ## unit tests, and one end-to-end test of each main job; PKG=./node runs all untagged tests of some packages
 ifeq ($(PKG),./...)
-	$(GO) test $(TESTFLAGS) -run '^($(END_TO_END))$$' $(END_TO_END_PKG) & \
-	$(GO) test $(TESTFLAGS) -p 4 -skip '^($(EXHAUSTIVE))$$' $$($(GO) list ./... | grep -vE '$(CLUSTER_PKG)'); \
+	@$(TIER) -only endtoend ./... -- $(TESTFLAGS) & \
+	$(TIER) -except exhaustive,alone $(UNIT_PKG) -- $(TESTFLAGS) -p 4; \
 	status=$$?; wait $$! && exit $$status
 else
 	$(GO) test $(TESTFLAGS) -p 4 $(PKG)
 endif
 
 test-cluster: ## the untagged tests that "make test" leaves out; needs only Go
-	$(GO) test $(TESTFLAGS) -timeout 40m -p 3 -skip '^($(END_TO_END))$$' $$($(GO) list ./... | grep -E '$(CLUSTER_PKG)')
-	$(GO) test $(TESTFLAGS) -run '^($(EXHAUSTIVE))$$' \
-		$$(grep -rlE --include='*_test.go' --exclude-dir=bin '^func ($(EXHAUSTIVE))\(' . | sed 's|/[^/]*$$||' | sort -u)
+	$(TIER) -except endtoend,exhaustive,alone $(CLUSTER_PKG) -- $(TESTFLAGS) -timeout 40m -p 3
+	$(TIER) -only exhaustive -except alone ./... -- $(TESTFLAGS)
+	$(TIER) -only alone ./... -- $(TESTFLAGS)
+
+test-package: ## installs the Debian package into an overlay of this system, and follows its demo; needs root
+	sh scripts/test-package.sh $(TESTFLAGS)
 
 test-all: ## all tiers of tests; needs root on Debian
 	$(MAKE) test
 	$(MAKE) test-cluster
+	$(MAKE) test-package
 	$(MAKE) test-long
 	$(MAKE) test-external
 	$(MAKE) race-core
+	$(MAKE) race-clusters
 
-# This test fails if the cluster loses its leader, so it gets a higher priority than the tests that run beside it.
-DISTANT_SITES := ^TestDistantSites$$
-test-long: precompile-releases ## failures, repair, backup, chaos, upgrades, overload and, as root, network namespaces
-	if [ "$$(id -u)" = 0 ]; then $(WITH_TOOLS); fi
-	nice -n $$(($$(id -u) ? 0 : -10)) $(GO) test $(TESTFLAGS) -tags long -run '$(DISTANT_SITES)' $(SUITES)/stress & \
-	nice -n 5 $(TIER) long ./... -- $(TESTFLAGS) -p 2 -skip '$(DISTANT_SITES)'; \
-	status=$$?; wait $$! && exit $$status
+test-long: ## all tests with the tag "long"
+	$(MAKE) test-faults
+	$(MAKE) test-scale
+	$(MAKE) test-models
+
+test-faults: precompile-releases ## clusters under failures, chaos, upgrades, overload and, as root, in network namespaces
+	$(LONG) ./testnet/... -- $(TESTFLAGS) -p 2
+
+test-scale: ## the long tests of single packages
+	$(LONG) $$($(GO) list -tags long ./... | grep -v /testnet) -- $(TESTFLAGS) -p 2
+
+test-models: ## all pairs of concurrent operations, and all saved histories of sharing and restores
+	VALISE_SAMPLE= $(TIER) -tag long -only model ./node/... -- $(TESTFLAGS)
 
 test-external: ## all tests with third-party programs; as root, installs those that are missing
 	$(MAKE) test-mail
 	$(MAKE) test-login
-	$(MAKE) lint-web
 	$(MAKE) test-page
 	$(MAKE) test-install
 
-test-install: ## the Debian package, certificates, and a deployment on three machines
+test-install: precompile-releases ## the Debian package, certificates, and a deployment on three machines
 	$(EXTERNAL) $(SUITES)/install -- $(TESTFLAGS)
 
 test-mail: ## Postfix, Dovecot, Cyrus, OpenDKIM, rspamd, clamd and Python's MIME parser
-	sh scripts/install-mail-servers.sh
-	$(TIER) $(RETRY) external ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
+	$(EXTERNAL) ./mailgw/... $(SUITES)/mail $(SUITES)/mailservers -- $(TESTFLAGS)
 
 OTHER_EXTERNAL = $$($(GO) list -tags external ./... | grep -vE '/mailgw|/tests/(mail|mailservers|browser|install)$$')
 test-login: precompile-windows ## Dex, ejabberd, upload and WebDAV clients, document converters, the mount and the desktop app
-	sh scripts/install-mail-servers.sh
 	$(EXTERNAL) $(OTHER_EXTERNAL) -- $(TESTFLAGS) -p 2 -parallel 2
 
 test-page: ## all pages in Chromium, the essential flows in Firefox and WebKit, and the add-on in Thunderbird
-	sh scripts/install-mail-servers.sh
 	$(EXTERNAL) $(SUITES)/browser -- $(TESTFLAGS) -parallel 3 -timeout 30m
 
-# The race detector makes tests five times slower. It skips packages that start no goroutine, and tests that only
-# compute, that measure memory, or that move hundreds of megabytes.
+# The race detector makes tests five times slower, so it skips the packages that start no goroutine.
 SEQUENTIAL := chunking|codec|delta|console|desktop|dsn|filebatch|filerecords|httpdigest|i18n|ignore|layers|placeholder|placement
 SEQUENTIAL := $(SEQUENTIAL)|progress|reconcile|redact|status|tiers|voters|zipstream
+concurrent = $$($(GO) list $(1) | grep -vE '/($(SEQUENTIAL))$$')
+RACE := $(WITH_CGO) $(TIER) -except norace
+RACEFLAGS := -race $(TESTFLAGS) -timeout 45m -parallel 4
+
 RACE_PKG := ./authz ./cmd/valise/internal/... ./cmd/valise-desktop/... ./dht ./internal/... ./mailgw ./mailgw/internal/... ./node/... ./replication/...
-RACE_SKIP := Memory|Overload|ManySeeds|MaximumSize|^TestRestoreModel|^TestSavedRestoreHistories$$|^TestSharingModel$$|TenThousand|WebDAV/several_pages
-RACE_SKIP := ^TestChunk|FewChunks$$|^TestSealReusing|ReadsBack$$|ManifestTrees$$|^TestTornTail|^TestCrashAtAnyStepKeeps|$(RACE_SKIP)
-RACE_SKIP := ^TestDiskErrorAtEveryWriteStep$$|^TestClientResumesAfterAnyNodeIsKilled$$|^TestIndexLagIsBounded$$|$(RACE_SKIP)
-RACE_SKIP := ^TestPairsOfConcurrentOperations$$|$(RACE_SKIP)
-# These tests need a count that is quick enough not to be cached, and renewals that finish before the leases expire.
-RACE_SKIP := ^TestSiteLossCountsTheReplicasThatExist$$|^TestThousandsOfLocksCostFewLedgerChanges$$|$(RACE_SKIP)
-# The simulator orders its goroutines by simulated time, which the race detector does not count as synchronisation.
-RACE_SKIP := ^TestSimulat|^TestSavedHistories$$|$(RACE_SKIP)
-RACE := $(GO_TEST_RACE) $(TESTFLAGS) -timeout 45m -parallel 4 -skip '$(RACE_SKIP)'
-race: race-clusters ## the race detector, on all packages that start goroutines
-	$(RACE) -tags long $$($(GO) list $(RACE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
+race: race-core race-clusters ## the race detector, on all packages that start goroutines
+	$(RACE) -tag long $(call concurrent,$(RACE_PKG)) -- $(RACEFLAGS)
 
-# These packages share the most state between goroutines. Those whose tests start many nodes are left to "make race".
-RACE_CORE_PKG := ./dht ./internal/base/... ./internal/client/... ./internal/netio/... ./node/audit/auditchain ./node/web/filesserver ./node/storage/blockstore
+# These packages share the most state between goroutines.
+RACE_CORE_PKG := ./dht ./internal/base/... ./internal/client/... ./internal/netio/... ./node/audit/auditchain ./node/web/filesserver
 RACE_CORE_PKG += ./node/cluster ./node/mail/outbox ./node/storage/... ./replication/...
-race-core: race-clusters ## the race detector, on clusters and on the ledger, the store, replication, jobs and clients
-	$(RACE) -p 2 $$($(GO) list $(RACE_CORE_PKG) | grep -vE '/($(SEQUENTIAL))$$')
+race-core: ## the race detector, on the end-to-end tests, and on the ledger, the store, replication, jobs and clients
+	$(RACE) -only endtoend $(SUITES)/... -- $(RACEFLAGS) -p 2
+	$(RACE) -except exhaustive,alone $(call concurrent,$(RACE_CORE_PKG)) -- $(RACEFLAGS) -p 3
 
-# "-p 1" would also limit the compiler to one core, so the first command fills the build cache.
-race-clusters: # whole clusters with concurrent users and faults
-	CGO_ENABLED=1 $(GO) list -export -race ./testnet/internal/clustertest >/dev/null
-	VALISE_CHAOS_USERS=2 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -p 1 -run '^(TestChaos|TestSendAndDownloadEndToEnd)$$' \
-		$(SUITES)/chaos $(SUITES)/mail
-	VALISE_SCALE=6000 $(GO_TEST_RACE) -tags long $(TESTFLAGS) -run '^TestSyncConvergesUnderRandomFaults$$' $(SUITES)/sync
+race-clusters: ## the race detector, on whole clusters with concurrent users and faults
+	VALISE_CHAOS_USERS=2 VALISE_SCALE=6000 $(RACE) -tag long -only race $(SUITES)/... -- $(RACEFLAGS) -p 1
 
 # The releases that tests run: the previous one, and one that is refused.
 RELEASES := a680b83df 65eb3bff3
@@ -188,8 +182,9 @@ precompile-windows: # likewise for the Windows test
 
 # Static checks
 
-check: ## lint and test: run this before each commit
+check: ## the static checks and "make test": run this before each commit
 	$(MAKE) lint
+	$(MAKE) lint-web
 	$(MAKE) test
 
 lint: ## gofmt, vet, staticcheck, and a tidy go.mod
@@ -216,8 +211,8 @@ lint-web: ## Biome, the scripts' types, and the committed bundles; as root, inst
 # Longer runs, which CI does not include
 
 # The check takes hours, so a part that fails does not stop the others.
-RELEASE_PARTS ?= race test-mail test-login lint-web test-page test-install fuzz release test-go-install
-release-check: ## the full race run, external tests without retries, fuzzers, all builds and packages, and "go install"
+RELEASE_PARTS ?= lint lint-web test test-cluster test-package test-long race test-mail test-login test-page test-install fuzz release test-go-install
+release-check: ## all checks and tests without retries, the full race run, fuzzers, all builds and packages, and "go install"
 	@failed=; for part in $(RELEASE_PARTS); do \
 		echo "=== make $$part ($$(date +%T))"; \
 		$(MAKE) $$part RETRY= FUZZTIME=1000x || failed="$$failed $$part"; \
@@ -237,13 +232,11 @@ bench: ## medians of COUNT runs, with their spread; PKG and BENCH select benchma
 fuzz: ## every fuzzer, for FUZZTIME each
 	FUZZTIME=$${FUZZTIME:-60s} sh scripts/fuzz.sh
 
+ENDLESS := -vet=off -timeout 0 -p 1
 CHAOS ?= 30m
 chaos: ## the tests with random faults, each for CHAOS; SEED repeats a run
-	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO_TEST_RACE) -tags long -count=1 -timeout 0 -p 1 -v \
-		-run '^(TestChaos|TestSharedFolderUnderNodeFailures|TestPowerCutAtAnyDiskOperation|TestDistantSites)$$' \
-		$(SUITES)/chaos $(SUITES)/stress
-	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(GO) test -tags long -count=1 -timeout 0 -p 1 -v \
-		-run '^(TestOfficeNetworkChaos|TestSavesSurviveMovesAndRestrictions)$$' $(SUITES)/branches $(SUITES)/sync
+	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(RACE) -tag long -only chaos $(SUITES)/... -- -race $(ENDLESS) -count=1 -v
+	VALISE_CHAOS=$(CHAOS) VALISE_CHAOS_SEED=$(SEED) $(TIER) -tag long -only chaos,norace $(SUITES)/... -- $(ENDLESS) -count=1 -v
 
 OPERATIONS ?= 1000000
 simulate: ## the sync engine in a simulation, for OPERATIONS; SEED repeats a run
@@ -255,9 +248,7 @@ models: ## the sharing and restore models with fresh seeds, for MODELS; a histor
 	VALISE_CHAOS=$(MODELS) $(GO) test -vet=off -count=1 -timeout 0 -run 'ModelWithFreshSeeds$$' ./node/backup/integration
 
 soak: chaos simulate models ## chaos, the simulation, the models, COUNT rounds of the other long tests, and a million operations in synced folders
-	$(GO_TEST_RACE) -tags long -count=$(COUNT) -timeout 0 -p 1 \
-		-run '^(TestOpensGoldenArchives|TestRollingUpgrade|TestKilledProcesses|TestOverload|TestOutboxSurvivesKilledProcess)' \
-		$(SUITES)/upgrade $(SUITES)/stress $(SUITES)/mail
+	$(RACE) -tag long -only soak $(SUITES)/... -- -race $(ENDLESS) -count=$(COUNT)
 	for seed in $$(seq 101 150); do \
 		VALISE_SCALE=20000 VALISE_CHAOS_SEED=$$seed $(GO) test -tags long -count=1 -timeout 0 \
 			-run '^TestSyncConvergesUnderRandomFaults$$' $(SUITES)/sync || exit; \

@@ -96,6 +96,8 @@ func TestPeerResourcesAreLimitedByClass(t *testing.T) {
 }
 
 // The configured limit applies to all peers together.
+//
+//test:norace
 func TestNetworkMemoryIsBounded(t *testing.T) {
 	t.Parallel()
 	const memory = 64 << 20

@@ -282,6 +282,8 @@ func mute(node *Network) {
 }
 
 // An unresponsive member delays a search by findTimeout, or by findGrace once a holder is known.
+//
+//test:alone
 func TestSearchTimesOutOnSilentMember(t *testing.T) {
 	t.Parallel()
 	nodes := newTestCluster(t).startMembers(2)

@@ -12,6 +12,8 @@ import (
 
 // TestMemory checks that the gateway streams messages. It measures the heap while sending a 64 MiB attachment and then
 // an endless header. It is not parallel, because all tests share the heap.
+//
+//test:norace
 func TestMemory(t *testing.T) {
 	hop := newFakeHop(t, hopOptions{discard: true})
 	backend := newFakeBackend(hop)
@@ -48,6 +50,8 @@ func TestMemory(t *testing.T) {
 
 // A 64 MiB attachment is also streamed when a mail server (MTA) presents it over the milter protocol. This test is not
 // parallel either.
+//
+//test:norace
 func TestMemoryOfMilter(t *testing.T) {
 	backend := newFakeBackend(newFakeHop(t, hopOptions{}))
 	m := newMTA(t, startMilter(t, backend, func(c *Config) { c.Publisher = discardBackend{backend} })).login("ann")

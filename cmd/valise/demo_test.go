@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
 	"net/smtp"
 	"net/url"
+	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -18,13 +21,24 @@ import (
 )
 
 // startDemo runs "valise demo" until the test ends. The returned function reads its output up to the next line that
-// contains a text.
+// contains a text. If VALISE_TEST_BINARY is set, that binary runs.
 func startDemo(t *testing.T) func(until string) string {
 	ctx, cancel := context.WithCancel(t.Context())
 	r, w := io.Pipe()
 	go func() {
-		newProgram().Run(ctx, []string{"demo"}, strings.NewReader(""), w, w)
-		w.Close()
+		defer w.Close()
+		binary := os.Getenv("VALISE_TEST_BINARY")
+		if binary == "" {
+			newProgram().Run(ctx, []string{"demo"}, strings.NewReader(""), w, w)
+			return
+		}
+		cmd := exec.CommandContext(ctx, binary, "demo")
+		cmd.Stdout = w
+		cmd.Stderr = w
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		if err := cmd.Run(); !errors.Is(err, context.Canceled) { // any other result is not a clean exit after Ctrl-C
+			t.Errorf("%s demo: %v", binary, err)
+		}
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -46,6 +60,8 @@ func startDemo(t *testing.T) func(until string) string {
 }
 
 // The test follows the instructions that the demo prints.
+//
+//test:endtoend
 func TestDemoInstructionsWork(t *testing.T) {
 	t.Parallel()
 	readUntil := startDemo(t)

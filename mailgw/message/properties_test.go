@@ -224,6 +224,7 @@ func inflate(t *testing.T, in []byte, m *Message) []byte {
 	return normalForm(out.Bytes())
 }
 
+//test:exhaustive
 func TestRewriteWithLargeParts(t *testing.T) {
 	t.Parallel()
 	checkLargeParts(t, goldenMessages(t))

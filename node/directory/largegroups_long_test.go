@@ -8,6 +8,7 @@ import (
 	"github.com/valise-mail/valise/node/drive/membership"
 )
 
+//test:norace
 func TestGroupOfMaximumSize(t *testing.T) {
 	checkLargeGroup(t, membership.MaxGroupSize)
 }

@@ -15,6 +15,8 @@ import (
 )
 
 // Each of the six nodes loses power during a download. The load balancer then switches to another node.
+//
+//test:norace
 func TestClientResumesAfterAnyNodeIsKilled(t *testing.T) {
 	t.Parallel()
 	a, b := startPartners(t, threeNodes, withConfig(func(c *node.Config) { c.Store.PartnerCacheSize = 4 << 20 }))

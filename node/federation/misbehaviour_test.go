@@ -263,6 +263,8 @@ func TestURLAloneDoesNotIdentifyAReader(t *testing.T) {
 }
 
 // The archive of a message keeps the description of each of its files in memory.
+//
+//test:norace
 func TestLargeResponsesCannotExhaustMemory(t *testing.T) {
 	t.Parallel()
 	a, b := startPartners(t)

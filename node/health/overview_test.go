@@ -176,6 +176,8 @@ func TestStorageHistoryIsLimitedAndRestored(t *testing.T) {
 }
 
 // The policy promises a replica at the new site, but its disk cannot take any yet.
+//
+//test:norace it needs a count that is quick enough not to be cached
 func TestSiteLossCountsTheReplicasThatExist(t *testing.T) {
 	t.Parallel()
 	berlin := nodetest.New(t)

@@ -6,6 +6,8 @@ import (
 )
 
 // The rules of the simulation allow either result for a name that the user has freed and reused.
+//
+//test:norace the race detector does not count simulated time as synchronisation
 func TestSimulatedReuseOfAName(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -34,6 +36,7 @@ func TestSimulatedReuseOfAName(t *testing.T) {
 	}
 }
 
+//test:norace the race detector does not count simulated time as synchronisation
 func TestFileMovedToAnIgnoredPathStaysInTheDrive(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -73,6 +76,7 @@ func TestFileMovedToAnIgnoredPathStaysInTheDrive(t *testing.T) {
 	}
 }
 
+//test:norace the race detector does not count simulated time as synchronisation
 func TestMoveInTheDriveWinsEvenIfItsTargetIsExcluded(t *testing.T) {
 	t.Parallel()
 	s := replay(t, []simOp{

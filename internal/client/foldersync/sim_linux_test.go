@@ -37,6 +37,9 @@ const (
 )
 
 // TestSimulation plays random histories. It saves one that breaks a rule, without the operations that do not matter.
+//
+//test:exhaustive
+//test:norace the race detector does not count simulated time as synchronisation
 func TestSimulation(t *testing.T) {
 	t.Parallel()
 	operations, first := *simOperations, *simSeed
@@ -81,6 +84,9 @@ func playRandomHistory(t *testing.T, seed uint64) {
 }
 
 // TestSavedHistories replays histories that have broken a rule.
+//
+//test:exhaustive
+//test:norace the race detector does not count simulated time as synchronisation
 func TestSavedHistories(t *testing.T) {
 	t.Parallel()
 	names, _ := filepath.Glob(*simReplay)

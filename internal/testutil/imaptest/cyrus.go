@@ -20,7 +20,7 @@ import (
 	"github.com/valise-mail/valise/internal/testutil/must"
 )
 
-// cyrusRoot is where scripts/install-mail-servers.sh unpacks Cyrus.
+// cyrusRoot is where scripts/install-test-tools.sh unpacks Cyrus.
 const cyrusRoot = "/opt/valise-test-cyrus"
 
 // NewCyrus starts a Cyrus. more is appended to its imapd.conf.
@@ -28,7 +28,7 @@ func NewCyrus(t testing.TB, more ...string) *Server {
 	t.Helper()
 	libraries, _ := filepath.Glob(cyrusRoot + "/usr/lib/*/libcyrus.so.0")
 	if len(libraries) == 0 {
-		t.Fatalf("Cyrus is not in %s: run scripts/install-mail-servers.sh", cyrusRoot)
+		t.Fatalf("Cyrus is not in %s: run \"make test-mail\"", cyrusRoot)
 	}
 	const bin = cyrusRoot + "/usr/lib/cyrus/bin"
 

@@ -1,5 +1,5 @@
 // Package imaptest starts real IMAP servers, Dovecot and Cyrus, on loopback. It needs the build tag "external", root,
-// and the programs that scripts/install-mail-servers.sh installs.
+// and the programs that scripts/install-test-tools.sh installs.
 //
 //	imaptest.Each(t, func(t *testing.T, s *imaptest.Server) {
 //		s.AddUser(t, "anna@example.org")

@@ -7,38 +7,39 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 )
 
-// A testSet maps the import path of a package to names of its top-level tests.
-type testSet map[string][]string
-
-// findTests returns the tests that exist only with the build tag r.tag, in the packages that match patterns.
-func (r runner) findTests(patterns []string) (testSet, error) {
+// findTests returns all tests of the packages that match patterns, when they are built with r.tag.
+func (r runner) findTests(patterns []string) (tests []test, _ error) {
 	untagged, err := r.listTestFiles("", patterns)
 	if err != nil {
 		return nil, err
 	}
-	tagged, err := r.listTestFiles(r.tag, patterns)
-	if err != nil {
-		return nil, err
+	tagged := untagged
+	if r.tag != "" {
+		tagged, err = r.listTestFiles(r.tag, patterns)
+		if err != nil {
+			return nil, err
+		}
 	}
 
-	tests := testSet{}
-	for pkg, files := range tagged {
-		for _, file := range files {
-			if slices.Contains(untagged[pkg], file) {
-				continue
-			}
-			names, err := testsIn(file)
+	for _, pkg := range slices.Sorted(maps.Keys(tagged)) {
+		for _, file := range tagged[pkg] {
+			found, err := testsIn(file)
 			if err != nil {
 				return nil, err
 			}
-			if len(names) > 0 {
-				tests[pkg] = append(tests[pkg], names...)
+			for _, t := range found {
+				t.pkg = pkg
+				if !slices.Contains(untagged[pkg], file) {
+					t.marks = append(t.marks, r.tag)
+				}
+				tests = append(tests, t)
 			}
 		}
 	}
@@ -72,23 +73,28 @@ func (r runner) listTestFiles(tag string, patterns []string) (map[string][]strin
 	return files, nil
 }
 
-// testsIn returns the names of the tests, fuzz tests and examples in a file.
-func testsIn(path string) ([]string, error) {
-	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+// testsIn returns the tests, fuzz tests and examples in a file.
+func testsIn(path string) (tests []test, _ error) {
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
 
-	var names []string
 	for _, decl := range file.Decls {
 		fn, ok := decl.(*ast.FuncDecl)
-		if !ok || fn.Recv != nil || fn.Name.Name == "TestMain" {
+		if !ok || fn.Recv != nil || !isTestName(fn.Name.Name) {
 			continue
 		}
-		name := fn.Name.Name
-		if strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") || strings.HasPrefix(name, "Example") {
-			names = append(names, name)
+		marks, err := marksIn(fn.Doc)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %s: %w", path, fn.Name.Name, err)
 		}
+		tests = append(tests, test{name: fn.Name.Name, marks: marks})
 	}
-	return names, nil
+	return tests, nil
+}
+
+func isTestName(name string) bool {
+	hasPrefix := strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") || strings.HasPrefix(name, "Example")
+	return hasPrefix && name != "TestMain"
 }

@@ -1,10 +1,11 @@
-// Command tiers runs the tests of one tier: those that are declared in files with a given build tag.
+// Command tiers runs the tests that have, or lack, certain marks.
 //
 // Usage:
 //
-//	go run ./internal/testutil/tiers [-retry] TAG PACKAGES... [-- GO TEST FLAGS...]
+//	go run ./internal/testutil/tiers [-retry] [-tag TAG] [-only MARKS] [-except MARKS] PACKAGES... [-- GO TEST FLAGS...]
 //
-// "go test -tags TAG" alone would also repeat the untagged tests of each package.
+// A mark is a line such as "//test:exhaustive" at the end of a test's doc comment. The build tag counts as a mark of the tests that
+// exist only with it, so "-tag long -only long" does not repeat the untagged tests of each package. Commas separate marks.
 //
 // With -retry, a test that fails is run once more. If it then passes, it is reported as FLAKY and the run succeeds.
 // This is meant only for tests that drive a third-party program. A build error, a panic or a timeout is never retried,
@@ -16,36 +17,59 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"slices"
+	"strings"
 )
 
 func main() {
-	retry := flag.Bool("retry", false, "run a failed test once more, and report it as FLAKY if it then passes")
-	flag.Parse()
-	r := runner{goCommand: cmp.Or(os.Getenv("GO"), "go"), out: os.Stdout, retry: *retry}
-	if err := run(r, flag.Args()); err != nil {
+	if err := run("", os.Stdout, os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "tiers:", err)
 		os.Exit(1)
 	}
 }
 
-func run(r runner, args []string) error {
+// run runs the command in a folder, or in the current one if dir is empty.
+func run(dir string, out io.Writer, args []string) error {
+	r := runner{goCommand: cmp.Or(os.Getenv("GO"), "go"), dir: dir, out: out}
 	if i := slices.Index(args, "--"); i >= 0 {
 		r.flags = args[i+1:]
 		args = args[:i]
 	}
-	if len(args) < 2 {
-		return errors.New("usage: tiers [-retry] TAG PACKAGES... [-- GO TEST FLAGS...]")
+
+	var chosen selection
+	flags := flag.NewFlagSet("tiers", flag.ContinueOnError)
+	flags.BoolVar(&r.retry, "retry", false, "run a failed test once more, and report it as FLAKY if it then passes")
+	flags.StringVar(&r.tag, "tag", "", "build the tests with this `TAG`")
+	flags.Func("only", "run only the tests that have all of these `MARKS`", appendTo(&chosen.only))
+	flags.Func("except", "skip the tests that have any of these `MARKS`", appendTo(&chosen.except))
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if flags.NArg() == 0 {
+		return errors.New("expected packages")
+	}
+	for _, mark := range slices.Concat(chosen.only, chosen.except) {
+		if mark != r.tag && !slices.Contains(knownMarks, mark) {
+			return fmt.Errorf("unknown mark %q", mark)
+		}
 	}
 
-	r.tag = args[0]
-	tests, err := r.findTests(args[1:])
+	var err error
+	r.all, err = r.findTests(flags.Args())
 	if err != nil {
 		return err
 	}
-	if len(tests) == 0 {
-		return fmt.Errorf("no test in %v has the build tag %s", args[1:], r.tag)
+	if !slices.ContainsFunc(r.all, chosen.includes) {
+		return errors.New("no test is selected")
 	}
-	return r.runTests(tests)
+	return r.runSelection(chosen)
+}
+
+func appendTo(marks *[]string) func(string) error {
+	return func(list string) error {
+		*marks = append(*marks, strings.Split(list, ",")...)
+		return nil
+	}
 }

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/valise-mail/valise/internal/testutil/must"
 )
 
 const untaggedTests = `package sample
@@ -64,8 +68,8 @@ func TestRunsOnlyTheTierAndRetriesOnce(t *testing.T) {
 	for _, c := range tests {
 		write("failures", strings.Repeat("x", c.failures))
 		var out strings.Builder
-		r := runner{goCommand: "go", dir: dir, out: &out, retry: c.retry}
-		err := run(r, []string{"sample", "./...", "--", "-count=1", "-vet=off"})
+		args := fmt.Sprintf("-retry=%v -tag sample -only sample ./... -- -count=1 -vet=off", c.retry)
+		err := run(dir, &out, strings.Fields(args))
 
 		flaky := strings.Contains(out.String(), "FLAKY: TestUnsteady in sample")
 		if succeeded := err == nil; succeeded != c.wantOK {
@@ -79,9 +83,65 @@ func TestRunsOnlyTheTierAndRetriesOnce(t *testing.T) {
 		}
 	}
 
-	r := runner{goCommand: "go", dir: dir}
-	if err := run(r, []string{"misspelt", "./..."}); err == nil {
+	if err := run(dir, io.Discard, strings.Fields("-tag misspelt -only misspelt ./...")); err == nil {
 		t.Error("a tier without tests succeeded")
+	}
+}
+
+const markedTests = `package sample
+
+import "testing"
+
+// It measures a latency.
+//
+//test:alone
+func TestA(t *testing.T) {}
+
+//test:norace it is slow
+//test:exhaustive
+func TestB(t *testing.T) {}
+
+//test:norace
+func TestC(t *testing.T) {}
+
+func TestD(t *testing.T) {}
+`
+
+func TestMarksSelectTests(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name, content string) {
+		path := filepath.Join(dir, name)
+		must.OK(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		must.OK(t, os.WriteFile(path, []byte(content), 0o600))
+	}
+	write("go.mod", "module sample\n\ngo 1.27\n")
+	write("marked_test.go", markedTests)
+	write("other/namesake_test.go", "package other\n\nimport \"testing\"\n\nfunc TestB(t *testing.T) {}\n")
+
+	for args, want := range map[string]string{
+		".":                         "B C D A",
+		"-only norace .":            "B C",
+		"-only norace,exhaustive .": "B",
+		"-except exhaustive .":      "C D A",
+		"-except norace,alone .":    "D",
+		"-only alone ./...":         "A",
+
+		"-except exhaustive,alone ./...": "B C D B", // the unmarked namesake must run
+	} {
+		var out strings.Builder
+		must.OK(t, run(dir, &out, strings.Fields(args+" -- -count=1 -vet=off -v")))
+		var ran []string
+		for _, match := range regexp.MustCompile(`--- PASS: Test(\w)`).FindAllStringSubmatch(out.String(), -1) {
+			ran = append(ran, match[1])
+		}
+		if got := strings.Join(ran, " "); got != want {
+			t.Errorf("%s ran %q, want %q", args, got, want)
+		}
+	}
+
+	write("marked_test.go", strings.Replace(markedTests, "alone", "alnoe", 1))
+	if err := run(dir, io.Discard, []string{"."}); err == nil || !strings.Contains(err.Error(), "alnoe") {
+		t.Errorf("a misspelt mark gave the error %v", err)
 	}
 }
 

@@ -10,7 +10,10 @@ import (
 	"strings"
 )
 
-// A runner runs the tests of one tier, that is, the tests in files with a given build tag.
+// A testSet maps the import path of a package to names of its top-level tests.
+type testSet map[string][]string
+
+// A runner runs some of the tests of some packages.
 type runner struct {
 	goCommand string
 	dir       string // where the go command runs; empty for the current folder
@@ -18,6 +21,8 @@ type runner struct {
 	flags     []string // passed to "go test"
 	retry     bool
 	out       io.Writer
+
+	all []test // of those packages
 }
 
 func (r runner) command(args []string) *exec.Cmd {
@@ -26,8 +31,39 @@ func (r runner) command(args []string) *exec.Cmd {
 	return cmd
 }
 
+// runSelection runs the chosen tests. Those that must run alone come last.
+func (r runner) runSelection(chosen selection) error {
+	together, separately := testSet{}, testSet{}
+	for _, t := range r.all {
+		switch {
+		case !chosen.includes(t):
+		case slices.Contains(t.marks, alone):
+			separately[t.pkg] = append(separately[t.pkg], t.name)
+		default:
+			together[t.pkg] = append(together[t.pkg], t.name)
+		}
+	}
+	if err := r.runTests(together); err != nil {
+		return err
+	}
+
+	if len(separately) == 0 {
+		return nil
+	}
+	// "-p=1" also limits the compiler to one core, so the first command fills the build cache.
+	compile := slices.Concat([]string{"test", "-tags=" + r.tag}, r.flags, []string{"-run=^$"}, slices.Sorted(maps.Keys(separately)))
+	if output, err := r.command(compile).CombinedOutput(); err != nil {
+		return fmt.Errorf("compile the tests that run alone: %w\n%s", err, output)
+	}
+	r.flags = slices.Concat(r.flags, []string{"-p=1", "-parallel=1"})
+	return r.runTests(separately)
+}
+
 // runTests runs the tests, and retries the failed ones if that is allowed.
 func (r runner) runTests(tests testSet) error {
+	if len(tests) == 0 {
+		return nil
+	}
 	output, err := r.goTest(tests)
 	if err == nil || !r.retry {
 		return err
@@ -51,13 +87,8 @@ func (r runner) runTests(tests testSet) error {
 
 // goTest runs "go test" once. It copies the output to r.out and also returns it.
 func (r runner) goTest(tests testSet) (string, error) {
-	packages := slices.Sorted(maps.Keys(tests))
-	var names []string
-	for _, pkg := range packages {
-		names = append(names, tests[pkg]...)
-	}
-	selection := []string{"test", "-tags=" + r.tag, "-run=^(" + strings.Join(names, "|") + ")$"}
-	cmd := r.command(slices.Concat(selection, r.flags, packages))
+	options := []string{"test", "-tags=" + r.tag, r.flagFor(tests)}
+	cmd := r.command(slices.Concat(options, r.flags, slices.Sorted(maps.Keys(tests))))
 
 	var output bytes.Buffer
 	cmd.Stdout = io.MultiWriter(r.out, &output)
@@ -66,6 +97,25 @@ func (r runner) goTest(tests testSet) (string, error) {
 		return output.String(), fmt.Errorf("go test: %w", err)
 	}
 	return output.String(), nil
+}
+
+// flagFor returns the flag of "go test" that selects the tests. It names the smaller part, because an argument's length is limited.
+func (r runner) flagFor(tests testSet) string {
+	var wanted, others []string
+	for _, t := range r.all {
+		switch names, isTested := tests[t.pkg]; {
+		case slices.Contains(names, t.name):
+			wanted = append(wanted, t.name)
+		case isTested:
+			others = append(others, t.name)
+		}
+	}
+	// A name applies to all packages. An unwanted test of the same name therefore runs too, but no wanted one may be skipped.
+	isWanted := func(name string) bool { return slices.Contains(wanted, name) }
+	if len(others) < len(wanted) {
+		return "-skip=^(" + strings.Join(slices.DeleteFunc(others, isWanted), "|") + ")$"
+	}
+	return "-run=^(" + strings.Join(wanted, "|") + ")$"
 }
 
 // failedTests finds the failed top-level tests in the output of "go test". It returns false if running those tests

@@ -121,6 +121,7 @@ func TestMarkersAcrossWindows(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestWorkAndMemoryAreBounded(t *testing.T) {
 	t.Parallel()
 	for _, piece := range []string{metadata(strings.Repeat(" ", maxMetadata)), "/Metadata stream\nx", "/Filespec"} {

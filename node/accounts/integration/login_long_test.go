@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+//test:norace
 func TestTenThousandFailedLogins(t *testing.T) {
 	t.Parallel()
 	checkLoginRateLimit(t, 10_000)

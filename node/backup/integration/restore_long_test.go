@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
+//test:norace
 func TestRestoreModelManySeeds(t *testing.T) {
 	t.Parallel()
 	runRestoreModel(t, slices.Concat(modelOperations, directoryOperations), 1, 18)
@@ -65,6 +66,8 @@ func TestRestoreAfterLargeChanges(t *testing.T) {
 	}
 }
 
+//test:model
+//test:norace
 func TestSavedRestoreHistories(t *testing.T) {
 	t.Parallel()
 	forSavedHistories(t, "restore", func(t *testing.T, file string) {

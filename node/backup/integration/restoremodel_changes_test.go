@@ -49,6 +49,8 @@ func (m *model) catchUp() {
 }
 
 // TestRestoreModelWithChanges restores targets whose change sets end before the history does.
+//
+//test:norace
 func TestRestoreModelWithChanges(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 1, 3)
@@ -108,6 +110,8 @@ func truncate(t *testing.T, fs vfs.FS, name string) {
 
 // TestRestoreModelUndoesRollbacks follows the remedy of "valise check". The result must be the state before the rollback,
 // also when the restored node has continued the target and is restored in turn.
+//
+//test:norace
 func TestRestoreModelUndoesRollbacks(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 36, 38)

@@ -11,6 +11,8 @@ import (
 
 // TestRestoreModelWithWrongClocks plays parts of each history while the clock is ahead or behind: before and after a
 // snapshot, and before and after a backup.
+//
+//test:norace
 func TestRestoreModelWithWrongClocks(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 14, 19)

@@ -24,6 +24,8 @@ import (
 
 // TestRestoreModelWithDamage mixes operations, backups, rollbacks and random damage to the target. Whenever verify and
 // check both pass, every listed generation must restore completely.
+//
+//test:norace
 func TestRestoreModelWithDamage(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 1, 2)

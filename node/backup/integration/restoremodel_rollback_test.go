@@ -17,6 +17,8 @@ import (
 
 // TestRestoreModelWithRollbacks holds a rollback to the same rules as a restore, with the snapshot in the role of the
 // backup. The history then continues, and the same target must restore it.
+//
+//test:norace
 func TestRestoreModelWithRollbacks(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 39, 41)

@@ -29,6 +29,9 @@ import (
 
 // TestRestoreModel plays random histories, takes a backup at a random point of each, and restores it with the
 // revocation journal from the end. VALISE_RESTORE_SEEDS=100-400 plays other histories than the usual ones.
+//
+//test:endtoend
+//test:norace
 func TestRestoreModel(t *testing.T) {
 	t.Parallel()
 	first, last := modelSeeds(t, 1, 2)
@@ -70,6 +73,8 @@ func runRestoreModel(t *testing.T, operations []modelOperation, first, last uint
 }
 
 // TestRestoreModelWithNestedFolders leaves out the operations on credentials and mail, so that the others meet more often.
+//
+//test:norace
 func TestRestoreModelWithNestedFolders(t *testing.T) {
 	t.Parallel()
 	unrelated := regexp.MustCompile("credential|provider|address|attachment|through a link|recipient|download|keys|retention|withdraw")
@@ -77,6 +82,7 @@ func TestRestoreModelWithNestedFolders(t *testing.T) {
 	runRestoreModel(t, matching(modelOperations, func(op modelOperation) bool { return !unrelated.MatchString(op.name) }), first, last)
 }
 
+//test:norace
 func TestRestoreModelWithFreshSeeds(t *testing.T) {
 	t.Parallel()
 	forFreshSeeds(t, func(t *testing.T, seed uint64) {

@@ -26,6 +26,9 @@ import (
 //
 // A history continues on the restored node after each restore (sharingmodel_restore_test.go).
 // The saved histories must exercise every operation.
+//
+//test:model
+//test:norace
 func TestSharingModel(t *testing.T) {
 	t.Parallel()
 	var exercised sync.Map

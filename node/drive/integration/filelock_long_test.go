@@ -15,6 +15,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
+//test:norace renewals must finish before the leases expire
 func TestThousandsOfLocksCostFewLedgerChanges(t *testing.T) {
 	const users, computers, locks, minutes = 20, 2000, 5000, 10
 	o, ctx := newDrawingOffice(t), t.Context()

@@ -20,6 +20,8 @@ import (
 // every transaction of the first. The operations are in pairs_operations_test.go, and what they start from in
 // pairs_scene_test.go. The expected results come from running the same operations one after the other.
 
+//test:model
+//test:norace
 func TestPairsOfConcurrentOperations(t *testing.T) {
 	t.Parallel()
 	playTable(t, pairOperations)
@@ -56,6 +58,7 @@ func playTable(t *testing.T, operations []operation, prepare ...func(*scene)) {
 			transactions := countTransactions(s, first)
 			for _, second := range operations {
 				t.Run(second.name, func(t *testing.T) {
+					nodetest.SkipUnlessSampled(t)
 					s.t = t
 					playPair(s, orders, first, second, transactions)
 				})

@@ -21,15 +21,22 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
+// newDAVCase creates an account with the files a (content "1") and d/b (content "2").
+func newDAVCase(t *testing.T, n *nodetest.Node, user string) davCase {
+	c, id := nodetest.DAVUser(t, n, user)
+	c.Do(201, "PUT a\n\n1")
+	c.Do(201, "MKCOL d")
+	c.Do(201, "PUT d/b\n\n2")
+	return davCase{DAVClient: c, node: n, account: id}
+}
+
 // TestWebDAV covers the parts of RFC 4918 that the litmus suite omits, and the extensions that real clients use. Each
-// case has its own account, with the files a (content "1") and d/b (content "2"). The body "lost" marks a write that
-// must be rejected.
+// case has its own account. The body "lost" marks a write that must be rejected.
 func TestWebDAV(t *testing.T) {
 	t.Parallel()
 	n, accounts := nodetest.New(t), 0
 	tests := map[string]func(*testing.T, davCase){
 		"lists":                                testDAVListing,
-		"a list of several pages":              testDAVLongListing,
 		"reading":                              testDAVReading,
 		"writing":                              testDAVWriting,
 		"a half-sent file never appears":       testDAVTruncatedUpload,
@@ -50,11 +57,7 @@ func TestWebDAV(t *testing.T) {
 		user := fmt.Sprint("user", accounts)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, id := nodetest.DAVUser(t, n, user)
-			c.Do(201, "PUT a\n\n1")
-			c.Do(201, "MKCOL d")
-			c.Do(201, "PUT d/b\n\n2")
-			test(t, davCase{DAVClient: c, node: n, account: id})
+			test(t, newDAVCase(t, n, user))
 		})
 	}
 }
@@ -99,7 +102,10 @@ func testDAVListing(t *testing.T, c davCase) {
 	c.Do(200, "OPTIONS /\nAuthorization: ").Has("Dav: 1, 2, 3", "Ms-Author-Via: DAV")
 }
 
-func testDAVLongListing(t *testing.T, c davCase) {
+//test:norace
+func TestWebDAVListingOfSeveralPages(t *testing.T) {
+	t.Parallel()
+	c := newDAVCase(t, nodetest.New(t), "ann")
 	var steps []api.DriveStep
 	for i := range 2500 {
 		steps = append(steps, api.DriveStep{Make: fmt.Sprintf("%04d%s", i, strings.Repeat("é", 50))})

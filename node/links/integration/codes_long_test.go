@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+//test:norace
 func TestTenThousandWrongCodes(t *testing.T) {
 	t.Parallel()
 	checkCodeRateLimit(t, 10_000)

@@ -38,6 +38,7 @@ var (
 	errInjected = errors.New("injected fault")
 )
 
+//test:exhaustive
 func TestEveryStepCanBeInterrupted(t *testing.T) {
 	t.Parallel()
 	interruptEveryStep(t, inMemory, len(faults), 8)

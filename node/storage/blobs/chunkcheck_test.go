@@ -45,6 +45,7 @@ func (b *memBucket) List(_ context.Context, prefix string) (map[string]int64, er
 	return sizes, b.outage
 }
 
+//test:norace
 func TestChunksInBucketAreReusedWithoutDownload(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

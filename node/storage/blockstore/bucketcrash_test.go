@@ -56,6 +56,7 @@ func (f *bucketFixture) finishWorkload(when string, blks []blocks.Block) {
 	noError(f.t, s.Close())
 }
 
+//test:exhaustive
 func TestCrashAtAnyBucketStepLosesNothing(t *testing.T) {
 	t.Parallel()
 	type crashPoint struct {
@@ -85,6 +86,7 @@ func TestCrashAtAnyBucketStepLosesNothing(t *testing.T) {
 	}
 }
 
+//test:exhaustive
 func TestErrorAtAnyBucketStepLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, injected := range []fault{failBefore, failAfter} {

@@ -41,6 +41,8 @@ func referenceChunkSizes(t *testing.T, data []byte, key [32]byte) (sizes []int) 
 }
 
 // The chunker must cut at the same offsets as the reference implementation, and lose no bytes.
+//
+//test:norace
 func TestChunkingMatchesReferenceLibrary(t *testing.T) {
 	t.Parallel()
 	k := scopeKey("a")
@@ -99,6 +101,8 @@ func BenchmarkCut(b *testing.B) {
 }
 
 // A chunk is returned as soon as it is complete, because buffering would delay its replication.
+//
+//test:norace
 func TestChunkIsEmittedWithoutReadingAhead(t *testing.T) {
 	t.Parallel()
 	const size = 16 << 20

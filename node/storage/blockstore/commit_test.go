@@ -58,6 +58,8 @@ func TestBlocksAreDurableBeforeAcknowledgement(t *testing.T) {
 }
 
 // The synced index lags behind the packs by at most indexSyncBytes and indexSyncInterval.
+//
+//test:norace
 func TestIndexLagIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

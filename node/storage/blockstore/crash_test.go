@@ -98,6 +98,8 @@ func verifyRecovered(t testing.TB, fs vfs.FS, acked []blocks.Block, when string)
 
 // The disk is cloned before every write of a workload, as a crash would leave it. Each clone must recover with all
 // blocks that were acknowledged by then.
+//
+//test:norace
 func TestCrashAtAnyStepKeepsAcknowledgedBlocks(t *testing.T) {
 	t.Parallel()
 	type crashPoint struct {

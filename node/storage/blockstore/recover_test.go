@@ -149,6 +149,7 @@ func overwrite(t testing.TB, fs vfs.FS, path string, data []byte) {
 	}
 }
 
+//test:norace
 func TestTornTailIsDiscarded(t *testing.T) {
 	t.Parallel()
 	testTornTail(t, shortStride)

@@ -13,6 +13,9 @@ import (
 )
 
 // Whatever ranges a delta copies, reusing chunks must give the same CID as sealing every byte.
+//
+//test:exhaustive
+//test:norace
 func TestSealReusingMatchesSeal(t *testing.T) {
 	t.Parallel()
 	key, otherKey := scopeKey("a"), scopeKey("b")

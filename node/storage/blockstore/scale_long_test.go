@@ -26,26 +26,31 @@ func TestCrashAtEveryCollectionStep(t *testing.T) {
 	crashDuringCollection(t, everyStep)
 }
 
+//test:norace
 func TestDiskErrorAtEveryWriteStep(t *testing.T) {
 	t.Parallel()
 	failSteps(t, everyStep)
 }
 
+//test:norace
 func TestTornTailAtEveryByte(t *testing.T) {
 	t.Parallel()
 	testTornTail(t, everyStep)
 }
 
+//test:norace
 func TestEditOfLargeFileChangesFewChunks(t *testing.T) {
 	t.Parallel()
 	testEditChangesFewChunks(t, 64<<20)
 }
 
+//test:norace
 func TestLargeFileReadsBack(t *testing.T) {
 	t.Parallel()
 	testSizesReadBack(t, 50<<20)
 }
 
+//test:norace
 func TestSealMemoryIsBounded(t *testing.T) {
 	// Not parallel, because it measures the heap.
 	r := io.LimitReader(new(endlessReader), 64<<20)

@@ -22,6 +22,7 @@ import (
 // Seal splits a stream into chunks and encrypts them under a ScopeKey, the secret of one scope (such as an account) in
 // one epoch (key generation). It emits the chunks as blocks, followed by a manifest that lists them.
 
+//test:norace
 func TestAnySizeReadsBack(t *testing.T) {
 	t.Parallel()
 	testSizesReadBack(t, 0, 1, 1000, chunking.MinSize-1, chunking.MinSize, chunking.MinSize+1,
@@ -58,6 +59,7 @@ func testSizesReadBack(t *testing.T, sizes ...int) {
 	}
 }
 
+//test:norace
 func TestChunkSizesAreWithinBounds(t *testing.T) {
 	t.Parallel()
 	for name, data := range map[string][]byte{"random": randomBytes(20<<20, 1), "zeros": make([]byte, 20<<20)} {
@@ -118,6 +120,7 @@ func TestScopesAndEpochsShareNoBlocks(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestEditChangesFewChunks(t *testing.T) {
 	t.Parallel()
 	testEditChangesFewChunks(t, 16<<20)

@@ -38,6 +38,8 @@ func countManifests(blks []blocks.Block) (n int) {
 }
 
 // Files get the expected number of manifests, and can be read across the boundary between two leaves.
+//
+//test:norace
 func TestLargeFilesUseManifestTrees(t *testing.T) {
 	t.Parallel()
 	manifestsByChunks := map[int]int{

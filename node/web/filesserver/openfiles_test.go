@@ -14,6 +14,8 @@ import (
 )
 
 // Stalled clients do not hold files open or block other downloads, and get the right data when they resume.
+//
+//test:norace
 func TestOverloadSlowClientsHoldNoFile(t *testing.T) {
 	t.Parallel()
 	const maxOpen = 2 // the limit on open files, Config.Reading
@@ -60,6 +62,8 @@ func TestOverloadSlowClientsHoldNoFile(t *testing.T) {
 }
 
 // If all file slots are busy reading, a further request gets 503 with Retry-After.
+//
+//test:norace
 func TestOverloadTooManyDownloads(t *testing.T) {
 	t.Parallel()
 	lib := newFakeLibrary()

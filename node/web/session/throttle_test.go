@@ -25,6 +25,8 @@ func (fx *fixture) attemptLogin(browser *visitor, address, password string) (che
 
 // Wrong passwords cause no ledger writes. The throttled attacker cannot log in even with the correct password, but the
 // owner can.
+//
+//test:norace
 func TestTenThousandWrongPasswordsDoNotLockOutOwner(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

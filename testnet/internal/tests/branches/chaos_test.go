@@ -31,6 +31,9 @@ var chaosLayouts = []layout{
 // TestOfficeNetworkChaos checks guarantees 1 to 3 of docs/architecture.md under network faults. By default it runs one
 // short round with seed 0. If VALISE_CHAOS is a duration, it runs full rounds for that long, starting at
 // VALISE_CHAOS_SEED or at a random seed.
+//
+//test:norace
+//test:chaos
 func TestOfficeNetworkChaos(t *testing.T) {
 	t.Parallel()
 	duration, err := time.ParseDuration(cmp.Or(os.Getenv("VALISE_CHAOS"), "0s"))

@@ -44,6 +44,9 @@ const (
 // VALISE_CHAOS_SEED sets the first seed, and VALISE_CHAOS_USERS the number of users.
 //
 // The test is not parallel, because competing for the CPU makes it too slow to cover every kind of operation.
+//
+//test:chaos
+//test:race
 func TestChaos(t *testing.T) {
 	var duration time.Duration
 	if text := os.Getenv("VALISE_CHAOS"); text != "" {

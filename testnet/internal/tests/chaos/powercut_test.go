@@ -32,6 +32,8 @@ import (
 // rerun. They must still have everything that was acknowledged.
 //
 // Each run checks a random sample of the operations. Set VALISE_CHAOS to check many more.
+//
+//test:chaos
 func TestPowerCutAtAnyDiskOperation(t *testing.T) {
 	t.Parallel()
 	tests := []struct {

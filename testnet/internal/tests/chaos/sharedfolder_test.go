@@ -72,6 +72,8 @@ func contentOfSize(size int64) []byte {
 // While nodes are killed and partitioned, acknowledged changes take effect exactly once and rejected ones never. No
 // version is overwritten by a client that has not seen it, no folder becomes its own ancestor, and all nodes agree.
 // VALISE_CHAOS sets the duration, such as 1h, and VALISE_CHAOS_SEED the seed.
+//
+//test:chaos
 func TestSharedFolderUnderNodeFailures(t *testing.T) {
 	t.Parallel()
 	duration, err := time.ParseDuration(cmp.Or(os.Getenv("VALISE_CHAOS"), "0"))

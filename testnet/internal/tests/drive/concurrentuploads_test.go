@@ -17,6 +17,8 @@ import (
 )
 
 // Concurrent small uploads share pushes. A stalled or interrupted one must affect no other.
+//
+//test:endtoend
 func TestConcurrentUploadsAreIndependentAndDurable(t *testing.T) {
 	t.Parallel()
 	cluster, ctx, clients := startWithClients(t, "berlin", "paris")

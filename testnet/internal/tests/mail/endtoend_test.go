@@ -20,6 +20,8 @@ import (
 
 // The demo sends a message with attachments through three nodes at two sites, and downloads a file from a node that has
 // no replica of it.
+//
+//test:endtoend
 func TestSendAndDownloadEndToEnd(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Timeout)

@@ -168,6 +168,8 @@ func TestOutboxSurvivesPowerLoss(t *testing.T) {
 }
 
 // This is like TestOutboxSurvivesPowerLoss, but with kill -9 of the real binary.
+//
+//test:soak
 func TestOutboxSurvivesKilledProcess(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Timeout)

@@ -66,6 +66,8 @@ var linkModel = porcupine.Model{
 //
 // A download counts only if the node was in contact with the majority when it started, meaning that the node reported a
 // ledger age below revocationBound.
+//
+//test:alone
 func TestRevocationTakesEffectWithinOneSecond(t *testing.T) {
 	t.Parallel()
 	cluster, ctx := clustertest.Start(t, testnet.Config{

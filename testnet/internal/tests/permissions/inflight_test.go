@@ -111,6 +111,8 @@ func (d *slowDownload) finish(hookOffset int64, hook func(), pace time.Duration)
 // A revocation through one node interrupts downloads in progress at every node, with or without a replica. A download
 // of the same data through another link continues. The client reads only 3 MiB/s, so that it cannot finish before the
 // revocation takes effect.
+//
+//test:endtoend
 func TestRevocationInterruptsDownloads(t *testing.T) {
 	t.Parallel()
 	cluster, ctx := clustertest.Start(t, testnet.Config{

@@ -22,6 +22,8 @@ import (
 
 // Real processes on real disks are killed with SIGKILL. They must restart without operator intervention, and serve
 // everything that was acknowledged. The steps share one cluster of three nodes with the default configuration.
+//
+//test:soak
 func TestKilledProcessesLoseNothing(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)

@@ -88,6 +88,8 @@ func anonymousMemory(pid int) (sum int64) {
 // told to retry, the other nodes are unaffected, and nothing acknowledged is lost.
 //
 // The test is not parallel, because it uses most of the process's file descriptors.
+//
+//test:soak
 func TestOverloadWithin256MiB(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*clustertest.Timeout)
 	defer cancel()

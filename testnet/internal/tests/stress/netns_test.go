@@ -31,7 +31,10 @@ var (
 // between sites is 100 ms, and each has an uplink of 20 Mbit/s.
 //
 // If VALISE_CHAOS is a duration, the test repeats for that long, with a new cluster each time.
-func TestDistantSites(t *testing.T) { // not parallel: it measures latencies and needs two cores
+//
+//test:chaos
+//test:alone
+func TestDistantSites(t *testing.T) {
 	duration, err := time.ParseDuration(cmp.Or(os.Getenv("VALISE_CHAOS"), "0s"))
 	if err != nil {
 		t.Fatalf("VALISE_CHAOS: %v", err)

@@ -85,6 +85,9 @@ func footprint() (goroutines int, heap uint64) {
 // working through both nodes, and all resources are released afterwards.
 //
 // The test is not parallel, because it measures the whole process.
+//
+//test:soak
+//test:alone
 func TestOverloadDoesNotBlockOtherClients(t *testing.T) {
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin", "paris"}, Adjust: realPasswordHashes})
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")

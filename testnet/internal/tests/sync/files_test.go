@@ -70,6 +70,8 @@ const gitCommit = "git -c user.name=n -c user.email=n@example.org commit -q --al
 //   - sh runs a shell script in its folder, and save also waits until the changes are synced
 //   - syncsTo waits until it is in sync and has the given outline
 //   - put and trash change the drive directly
+//
+//test:endtoend
 func TestSyncKeepsIdentityAndMetadata(t *testing.T) {
 	t.Parallel()
 	runWithTwoClients(t, map[string]func(t *testing.T, client, peer *syncClient){

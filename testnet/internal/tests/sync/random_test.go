@@ -27,6 +27,8 @@ import (
 //
 // The seed determines the operations, but not their timing. VALISE_SCALE sets their number. Full disks are simulated
 // only when running as root.
+//
+//test:race
 func TestSyncConvergesUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	runRandomWorkload(t, newSyncClient, true /* asTeam */)

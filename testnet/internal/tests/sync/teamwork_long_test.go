@@ -31,6 +31,9 @@ import (
 // Three users save files in synced folders and one over WebDAV, each on another node, while a manager moves, shares, restricts and
 // locks what they work in. In the end she gives everything back. All computers must then have the drive's files, and the drive
 // every content that was saved. VALISE_CHAOS sets the duration, such as 10m, and VALISE_CHAOS_SEED the seed.
+//
+//test:norace
+//test:chaos
 func TestSavesSurviveMovesAndRestrictions(t *testing.T) {
 	t.Parallel()
 	duration := must.Value[time.Duration](t)(time.ParseDuration(cmp.Or(os.Getenv("VALISE_CHAOS"), "15s")))

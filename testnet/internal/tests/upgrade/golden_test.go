@@ -37,6 +37,8 @@ const (
 // The current binary opens the golden archive of every release: the data directory of a killed node, and a backup. The
 // test also checks an archive that the current binary writes, and saves it to the directory in VALISE_WRITE_GOLDEN, if
 // that is set.
+//
+//test:soak
 func TestOpensGoldenArchives(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*clustertest.Timeout)

@@ -18,6 +18,8 @@ import (
 
 // A cluster of the previous release is upgraded one node at a time, as the Debian package does it, while users send mail.
 // The ledger's format rises only when no old node is left. The old binary then refuses to start, and names the release.
+//
+//test:soak
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	released, current := proctest.BinaryOf(t, proctest.LatestRelease), proctest.Binary(t)
