@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/valise-mail/valise/authz"
@@ -13,10 +12,10 @@ import (
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/audit/adminlog"
+	"github.com/valise-mail/valise/node/audit/auditlog"
 	"github.com/valise-mail/valise/node/cluster/operator"
 	"github.com/valise-mail/valise/node/directory/provisioning"
 	"github.com/valise-mail/valise/node/drive/drivetree"
-	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/retention"
 	"github.com/valise-mail/valise/node/storage/blobs"
@@ -143,6 +142,9 @@ func (a Admin) DeleteAccount(ctx context.Context, r api.DeleteAccountRequest) (a
 		if err := CheckNotOffboarding(tx, id); err != nil {
 			return err
 		}
+		if err := overrideOthersLocks(tx, id, now); err != nil {
+			return err
+		}
 		adminlog.Record(tx, event)
 		return authz.BeginDeletion(tx, id, now)
 	})
@@ -217,11 +219,32 @@ func (a Admin) deletionProgress(id authz.AccountID) (progress api.AccountDeletio
 }
 
 // othersLocksIn describes the locks that other users hold on an account's files.
-func othersLocksIn(tx *replication.Tx, id authz.AccountID, now time.Time) ([]api.FileLock, error) {
-	var locks []drivetree.Lock
+func othersLocksIn(tx authz.Reader, id authz.AccountID, now time.Time) (described []api.FileLock, _ error) {
 	for _, indexed := range drivetree.IndexedLocks(tx, id) {
-		locks = append(locks, drivetree.FileLocks(tx, indexed.File, now)...)
+		locks := drivetree.FileLocks(tx, indexed.File, now)
+		if len(locks) == 0 || locks[0].Account == id {
+			continue
+		}
+		file, err := drivetree.FindAny(tx, indexed.File.ID)
+		if err != nil {
+			return nil, err
+		}
+		holder := auditlog.LabelOf(tx, string(locks[0].Account))
+		described = append(described, api.FileLock{File: string(file.ID), Path: file.Name, By: holder, Since: locks[0].Since})
 	}
-	locks = slices.DeleteFunc(locks, func(l drivetree.Lock) bool { return l.Account == id })
-	return driveview.View{Tx: tx}.DescribeLocks(locks)
+	return described, nil
+}
+
+// overrideOthersLocks ends those locks, and tells their holders.
+func overrideOthersLocks(tx *replication.Tx, id authz.AccountID, now time.Time) error {
+	locks, err := drivetree.ReadAll(tx, func(tx authz.Reader) ([]api.FileLock, error) { return othersLocksIn(tx, id, now) })
+	if err != nil {
+		return err
+	}
+	for _, l := range locks {
+		if err := drivetree.OverrideLocks(tx, authz.FileID(l.File), now); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -111,7 +111,7 @@ type AccountDeletion struct {
 	AppPasswords int      `json:"app_passwords"`
 	Done         bool     `json:"done"`
 
-	Locks []FileLock `json:"locks,omitempty"` // the first of its files that other users have locked
+	Locks []FileLock `json:"locks,omitempty"` // its files that other users have locked, by name
 }
 
 // InviteAccountRequest names the account to invite.
