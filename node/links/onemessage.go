@@ -184,12 +184,15 @@ func (l *Links) UpdatePinned(ctx context.Context, account authz.AccountID, id au
 		}
 		return links, nil
 	})
-	return cmp.Or(err, cmp.Or(l.Cluster.Ledger.UpdateEach(ctx, len(links), func(tx *replication.Tx, i int) error {
+	if err != nil {
+		return err
+	}
+	return cmp.Or(l.Cluster.Ledger.UpdateEach(ctx, len(links), func(tx *replication.Tx, i int) error {
 		if _, current, err := filerecords.Newest(tx, id); err != nil || !current.Root.Equals(newest) {
 			return cmp.Or(err, api.ErrChanged)
 		}
 		return filerecords.UpdateLink(tx, links[i], id, false /* live */)
-	})...))
+	})...)
 }
 
 // DecideOldLinks records what the links of release 0.5.0 serve. It is a pass for cluster.Migrate.
@@ -213,6 +216,9 @@ func (l *Links) DecideOldLinks(ctx context.Context) error {
 			from = nil
 			return nil
 		})
+		if err != nil {
+			return err
+		}
 		lifecycle.Progress(ctx)
 		errs := l.Cluster.Ledger.UpdateEach(ctx, len(undecided), func(tx *replication.Tx, i int) error {
 			return filerecords.RecordDecisions(tx, undecided[i].link, undecided[i].file)
@@ -220,7 +226,7 @@ func (l *Links) DecideOldLinks(ctx context.Context) error {
 		errs = slices.DeleteFunc(errs, func(err error) bool {
 			return errors.Is(err, authz.ErrNotFound) || errors.Is(err, filerecords.ErrNoFile)
 		})
-		if err := cmp.Or(err, cmp.Or(errs...)); err != nil {
+		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
 	}

@@ -42,7 +42,8 @@ func (s *Service) runSchedules(ctx context.Context) error {
 			break
 		}
 		lifecycle.Progress(ctx)
-		err = cmp.Or(err, s.runIfDue(ctx, authz.Address(address)))
+		runErr := s.runIfDue(ctx, authz.Address(address)) // one mailbox's failure must not stop the others
+		err = cmp.Or(err, runErr)
 	}
 	return err
 }

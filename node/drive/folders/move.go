@@ -105,7 +105,10 @@ func (f *Folders) transferJob() lifecycle.Job {
 				running = drivetree.Transfers(tx, "")
 				return nil
 			})
-			return cmp.Or(err, f.finishTransfers(ctx, running))
+			if err != nil {
+				return err
+			}
+			return f.finishTransfers(ctx, running)
 		},
 	}
 }
