@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/testutil/must"
-	"github.com/valise-mail/valise/node/internal/nodetest"
 )
 
 // A seed stands for another history whenever a model gains an operation. Histories that must last are therefore saved in
@@ -54,7 +53,6 @@ func forSavedHistories(t *testing.T, model string, play func(t *testing.T, file 
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			nodetest.SkipUnlessSampled(t)
 			t.Parallel()
 			play(t, file)
 		})

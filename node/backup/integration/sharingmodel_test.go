@@ -34,6 +34,7 @@ func TestSharingModel(t *testing.T) {
 	var exercised sync.Map
 	var played atomic.Int64
 	saved := forSavedHistories(t, "sharing", func(t *testing.T, file string) {
+		nodetest.SkipUnlessSampled(t)
 		s := newSharingModel(t, 0, &exercised)
 		s.replay(file, s.namedSteps)
 		played.Add(1)
