@@ -44,6 +44,7 @@ func TestRestoredDriveLosesNothingByAgeFor30Days(t *testing.T) {
 		"restore":  restoreBackup,
 		"rollback": rollbackFixture.rollBackAndOpen,
 		"restore, clock ahead": func(f rollbackFixture, _ vfs.FS) {
+			f.SlowRestores = true
 			f.WithClockError(10*clockYear, func() { restoreBackup(f, nil) })
 		},
 	} {

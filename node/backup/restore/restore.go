@@ -175,6 +175,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 	if err := r.confirmBucket(ctx, absent); err != nil {
 		return err
 	}
+	began := r.to.Clock() // if this clock turns out to be wrong, that must include the dates in the new ledger
 	if err := r.restoreLedger(ctx); err != nil {
 		return fmt.Errorf("restore ledger: %w", err)
 	}
@@ -188,7 +189,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 		}
 	}
 
-	if err := clockwatch.Create(fs, r.to.Path, r.Header().At, r.to.Clock()); err != nil {
+	if err := clockwatch.Create(fs, r.to.Path, r.Header().At, began); err != nil {
 		return err
 	}
 	clusterFile := keyring.ClusterFile{

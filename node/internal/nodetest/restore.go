@@ -29,6 +29,7 @@ import (
 type RestoreFixture struct {
 	DirectoryAddr string // an LDAP server that the nodes may reach
 	ScannerAddr   string // the same for an ICAP server
+	SlowRestores  bool   // during a restore, each reading of the clock advances it by a second
 
 	T           *testing.T
 	Node        *Node
@@ -163,7 +164,14 @@ func (f *RestoreFixture) RestoreWith(o restore.Options) *Node {
 		o.Keys = must.Value[api.KeysResponse](f.T)(apitest.BackupKeys(f.T.Context(), f.Node.Admin())).Keys
 	}
 	c := f.Config()
-	if _, err := node.Restore(f.T.Context(), c, o); err != nil {
+	restoring := c
+	if f.SlowRestores {
+		restoring.TestHooks.Clock = func() time.Time {
+			f.Advance(time.Second)
+			return c.TestHooks.Clock()
+		}
+	}
+	if _, err := node.Restore(f.T.Context(), restoring, o); err != nil {
 		f.T.Fatalf("restore: %v", err)
 	}
 	return Start(f.T, c)
