@@ -46,8 +46,27 @@ func (g *Grant) Admits(r Reader, a Address) bool {
 		return true
 	case !SentToCurrentOwner(r, a, g.Created): // a successor may have the previous owner's mail
 		return false
-	case len(g.Internal) > 0:
-		return (isNotFound(err) || isActive()) && (slices.Contains(g.Recipients, hash) || IsColleague(r, g.Internal, a))
+	case len(g.Recipients) == 0:
+		return true
+	case err == nil && !isActive(): // a browser may remember the code of a user who has left
+		return false
 	}
-	return len(g.Recipients) == 0 || slices.Contains(g.Recipients, hash)
+	return slices.Contains(g.Recipients, hash) || len(g.Internal) > 0 && IsColleague(r, g.Internal, a)
+}
+
+// SetRecipients replaces Grant.Recipients and Grant.Internal of the only link of a draft, and SentMessage.To.
+func SetRecipients(rw ReadWriter, id GrantID, recipients [][32]byte, internal []string, to [][]byte) error {
+	g, err := LoadGrant(rw, id)
+	if err != nil {
+		return err
+	}
+	s, err := LoadSentMessage(rw, g.SentMessage)
+	if err != nil {
+		return err
+	}
+	g.Recipients, g.Internal, s.To = recipients, internal, to
+	if err := save(rw, GrantKey(id), &g); err != nil {
+		return err
+	}
+	return save(rw, idKey(sentMessagePrefix, s.ID), &s)
 }

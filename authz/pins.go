@@ -8,9 +8,9 @@ type PinCause string
 
 // The causes.
 const (
-	PinnedAsMailed      PinCause = "mailed"     // the file is a working document, or is in several messages
+	PinnedAsMailed      PinCause = "mailed"     // the file is a working document, or was mailed to different people
 	PinnedByOthersSave  PinCause = "other_user" // someone else has saved the file
-	PinnedByOlder       PinCause = "restored"   // content from before the link has become the newest version
+	PinnedByOlder       PinCause = "restored"   // content that the link has not offered was restored
 	PinnedByRecreation  PinCause = "recreated"  // another file may have taken its name
 	PinnedByLostAccess  PinCause = "no_access"  // the link's owner can no longer open the file
 	ClosedByOtherEditor PinCause = "moved"      // the folder has moved to other editors

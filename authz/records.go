@@ -250,6 +250,8 @@ type SentMessage struct {
 	// SentAs is set if the message named a sender that is not the account's, such as a shared mailbox. Recipients see it in
 	// place of From. Access decisions do not use it.
 	SentAs Address `cbor:"13,keyasint,omitempty"`
+	// IsDraft marks a mail client's link for a message that was still being written. Its owner can set its recipients.
+	IsDraft bool `cbor:"14,keyasint,omitempty"`
 }
 
 // A Mode selects which versions of a file a grant gives access to. The values are stored, so never renumber them.
@@ -304,8 +306,8 @@ type GrantFile struct {
 	Editors AccountID `cbor:"15,keyasint,omitempty"`
 	// Cause says why Valise has last pinned the link to a file, or why it has closed the link to a folder.
 	Cause PinCause `cbor:"16,keyasint,omitempty"`
-	// Returns is the number of orphans that had returned to the drives when a folder was shared. The link omits the later ones.
-	Returns uint64 `cbor:"17,keyasint,omitempty"`
+	// PassedOnFrom is the message from whose link a folder was passed on. The link omits what that one omits.
+	PassedOnFrom SentMessageID `cbor:"18,keyasint,omitempty"`
 }
 
 // Opens reports whether a link with the given root and name refers to this file. A link to a folder may refer to an

@@ -24,3 +24,20 @@ func TestGoldenLedgerIndexOfSharedFolder(t *testing.T) {
 		t.Errorf("encoded as %s, want %s (%v)", got, want, err)
 	}
 }
+
+func TestGoldenPassedOnFolder(t *testing.T) {
+	t.Parallel()
+	encoded, err := GrantFile{File: "f", PassedOnFrom: "m"}.MarshalCBOR()
+	const want = "a6016166026003f60400050012616d"
+	if got := hex.EncodeToString(encoded); err != nil || got != want {
+		t.Errorf("encoded as %s, want %s (%v)", got, want, err)
+	}
+}
+
+func TestGoldenDraft(t *testing.T) {
+	t.Parallel()
+	var m SentMessage
+	if err := unmarshalFields([]byte("\xa1\x0e\xf5"), &m); err != nil || !m.IsDraft {
+		t.Errorf("read %+v, %v", m, err)
+	}
+}

@@ -26,6 +26,9 @@ func (s SentMessage) SameMessage(other SentMessage) bool {
 // OfMessage reports whether s records a mail message, as opposed to a file that a user shared directly.
 func (s SentMessage) OfMessage() bool { return s.MessageID != "" || len(s.Message) > 0 }
 
+// IsForPeople reports whether s records a message, or a share that names its recipients.
+func (s SentMessage) IsForPeople() bool { return s.OfMessage() || len(s.To) > 0 }
+
 // MoveFile replaces one file of a grant with another, and carries over its statistics and download counter. It is a
 // no-op if the grant no longer includes from.
 func MoveFile(rw ReadWriter, id GrantID, from, to FileID) error {

@@ -26,6 +26,7 @@ type Use struct {
 	Through      string    `cbor:"9,keyasint,omitempty"`  // the partner organisation that served the file, if any
 	Viewed       uint32    `cbor:"10,keyasint,omitempty"` // views of the link's page
 	ViewedLast   time.Time `cbor:"11,keyasint,omitzero"`
+	AttachedLast time.Time `cbor:"12,keyasint,omitzero"` // when the sender last sent the file again as an attachment
 }
 
 // maxTrackedRecipients is the maximum number of recipients tracked per file. Further ones share the anonymous entry.
@@ -67,6 +68,7 @@ func (u *Use) merge(v Use) {
 	u.Fetched += v.Fetched
 	u.Viewed += v.Viewed
 	u.ViewedLast = later(u.ViewedLast, v.ViewedLast)
+	u.AttachedLast = later(u.AttachedLast, v.AttachedLast)
 	u.FetchedLast = later(u.FetchedLast, v.FetchedLast)
 	openedEarlier := !v.OpenedFirst.IsZero() && v.OpenedFirst.Before(u.OpenedFirst)
 	if u.OpenedFirst.IsZero() || openedEarlier {

@@ -66,6 +66,8 @@ var outsideRestoreModel = map[string]string{
 		admin.ChangeOutbox`,
 	"TestRestoreKeepsLinkEditsAndThePolicy restores it": `
 		admin.ChangeSettings user.EditLink`,
+	"TestRestoreKeepsTheRecipientsOfADraftsLink restores it": `
+		user.AddressDraft`,
 	"reads users and groups, or sets a name that grants no access": `
 		admin.FindAccounts admin.AccountDetails admin.FindGroups admin.DescribeGroup admin.RenameAccount`,
 	"makes the same changes as a rename through SCIM, and removes no address": `

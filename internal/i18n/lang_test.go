@@ -55,6 +55,7 @@ func TestEveryLanguageHasEveryMessageThatRecipientsSee(t *testing.T) {
 		"mail.login_change.",
 		"mail.lost.",
 		"mail.returned.",
+		"mail.withheld.",
 	)
 	for key := range inTheAppsLanguage {
 		delete(required, key)

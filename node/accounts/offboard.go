@@ -93,6 +93,7 @@ func (d departure) finishOffboarding(ctx context.Context, o drivetree.Offboardin
 		{"revoke links", d.revokeLinks},
 		{"finish sharing a folder", d.finishSharing},
 		{"hand over managed folders", d.transferManagerRights},
+		{"pass on the links to managed folders", d.passOnLinks},
 		{"remove memberships", func(ctx context.Context, _ drivetree.Offboarding) error {
 			return d.removeMemberships(ctx, drivetree.RemoveLeaver)
 		}},

@@ -246,7 +246,7 @@ func (a Admin) describeOffboarding(requested drivetree.Offboarding) (report api.
 			return err
 		}
 		report.Links = links.active
-		report.LinksLost = links.onlySharedFolders
+		report.LinksLost = links.lost
 		report.Warnings, err = a.offboardingWarnings(tx, account, o, links)
 		return err
 	})
@@ -302,17 +302,23 @@ func describeMemberships(tx authz.Reader, id authz.AccountID, report *api.Offboa
 // linkCounts counts the links of a user who is being offboarded. One link can lead to several files and folders. All
 // counts except active are zero unless the links are to be kept.
 type linkCounts struct {
-	active            int // links that have not expired or been revoked
-	needVerification  int // active links that require email verification
-	withSharedFolder  int // active links that include a shared folder, to which they lose access
-	onlySharedFolders int // active links that include nothing else, and so stop working entirely
-	acceptUploads     int // active file requests, and links that allow replies
+	active           int // links that have not expired or been revoked
+	needVerification int // active links that require email verification
+	passedOn         int // active links that need a manager of a shared folder, and pass to the colleague
+	lost             int // those that cannot pass to the colleague
+	acceptUploads    int // other active file requests, and links that allow replies
+
+	stopped []string // a warning for each message or share with lost links
 }
 
 // countLinks counts the user's working links, and those that an offboarding would affect even though they are kept.
 func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts linkCounts, err error) {
-	isSharedFolder := func(f authz.GrantFile) bool { return linksToSharedFolder(tx, o.Account, f) }
-	keepsWorking := func(f authz.GrantFile) bool { return !linkstate.IsRemoved(f) && !isSharedFolder(f) }
+	needsManager := map[authz.GrantID]bool{}
+	if o.KeepLinks {
+		if err := counts.addTeamLinks(tx, o, needsManager, now); err != nil {
+			return counts, err
+		}
+	}
 
 	for link, err := range authz.ListGrants(tx, o.Account) {
 		if err != nil {
@@ -322,7 +328,13 @@ func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts
 			continue
 		}
 		counts.active++
-		if !o.KeepLinks {
+		if !o.KeepLinks || needsManager[link.ID] {
+			continue
+		}
+		if hasLostItsFolders(tx, &link) {
+			if err := counts.addLost(tx, &link, 1, "has stopped working, because the user no longer manages it"); err != nil {
+				return counts, err
+			}
 			continue
 		}
 
@@ -332,29 +344,50 @@ func countLinks(tx authz.Reader, o drivetree.Offboarding, now time.Time) (counts
 		if len(link.Recipients) > 0 {
 			counts.needVerification++
 		}
-		if slices.ContainsFunc(link.Files, isSharedFolder) {
-			counts.withSharedFolder++
-			if !slices.ContainsFunc(link.Files, keepsWorking) {
-				counts.onlySharedFolders++
-			}
-		}
 	}
 	return counts, nil
 }
 
-// linksToSharedFolder reports whether an item of a link is an unrevoked folder outside the account's own drive.
-// Folders that received the account's files in an offboarding do not count, nor do moved ones, which serve a snapshot.
-func linksToSharedFolder(tx authz.Reader, account authz.AccountID, f authz.GrantFile) bool {
-	if !linkstate.IsFolder(f) || linkstate.IsRemoved(f) || linkstate.HasSnapshot(f) {
-		return false
+// addTeamLinks counts the links that need a manager of a shared folder, and adds them to a set.
+func (c *linkCounts) addTeamLinks(tx authz.Reader, o drivetree.Offboarding, set map[authz.GrantID]bool, now time.Time) error {
+	messages, err := teamMessagesOf(tx, o.Account)
+	if err != nil {
+		return err
 	}
-	owner := authz.AccountID(f.File) // the top of a shared folder has the id of its drive
-	if e, err := drivetree.FindAny(tx, f.File); err == nil {
-		owner = e.Drive
+	managed, err := managedFolders(tx, o.Account)
+	if err != nil {
+		return err
 	}
-	// Such a record exists only if owner is a folder that received the account's files.
-	_, err := drivetree.LoadOffboarding(tx, account, owner)
-	return owner != account && errors.Is(err, drivetree.ErrNotFound)
+	for _, m := range messages {
+		active := 0
+		for _, g := range m.grants {
+			set[g.ID] = true
+			if g.Ended(now).IsZero() {
+				active++
+			}
+		}
+		mayPass, err := m.mayPassTo(tx, o.To, managed)
+		if err != nil {
+			return err
+		}
+		if mayPass || active == 0 {
+			c.passedOn += active
+			continue
+		}
+		if err := c.addLost(tx, &m.grants[0], active, "stops working, because the colleague may not create it"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *linkCounts) addLost(tx authz.Reader, g *authz.Grant, count int, outcome string) error {
+	link, err := describeLink(tx, g)
+	c.lost += count
+	if warning := link + " " + outcome + ". A manager of its folder can send a new one."; !slices.Contains(c.stopped, warning) {
+		c.stopped = append(c.stopped, warning)
+	}
+	return err
 }
 
 // offboardingWarnings lists consequences that the operator may not expect.
@@ -364,7 +397,7 @@ func (a Admin) offboardingWarnings(
 	var warnings []string
 	linksClosedNow := account.Status == authz.Disabled && !account.KeepLinks
 	// Warn only if at least one link would work again.
-	if o.KeepLinks && links.active > links.onlySharedFolders && linksClosedNow {
+	if o.KeepLinks && links.active > links.lost && linksClosedNow {
 		warnings = append(warnings, "Disabling the account had closed its links. Keeping them opens them again.")
 	}
 
@@ -377,11 +410,11 @@ func (a Admin) offboardingWarnings(
 		warnings = append(warnings, "This user lost all memberships when a successor got the address, so the colleague "+
 			`may not receive the folders that the user managed. The health checks list those without a manager.`)
 	}
-	if links.withSharedFolder > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s to shared folders cannot be kept, because the members' later "+
-			"work would be exposed. A manager of the folder can send a new one.",
-			errhint.Plural(links.withSharedFolder, "link", "links")))
+	if links.passedOn > 0 {
+		warnings = append(warnings, errhint.Plural(links.passedOn, "link to a shared folder passes", "links to shared folders pass")+
+			" to the colleague. The recipients continue to see the members' work.")
 	}
+	warnings = append(warnings, links.stopped...)
 	if links.acceptUploads > 0 {
 		warnings = append(warnings, errhint.Plural(links.acceptUploads, "link", "links")+
 			" will stop accepting uploads, because file requests and replies cannot be kept.")

@@ -70,7 +70,7 @@ type AccessLink struct {
 	Downloads    uint32    `json:"downloads,omitempty"` // download limit
 	Title        string    `json:"title,omitempty"`     // of a file request
 	PageNote     bool      `json:"page_note,omitempty"` // its page shows a note or instructions
-	// Cause says why Valise has pinned the link: mailed (a working document, or a file in several messages), other_user,
+	// Cause says why Valise has pinned the link: mailed (a working document, or a file that was mailed to different people), other_user,
 	// restored, recreated or no_access. It is "moved" for a link to a folder that awaits its owner's confirmation.
 	Cause string `json:"cause,omitempty"`
 	// OlderVersion is an earlier version that the link still serves, usually the one that was sent.
@@ -88,14 +88,16 @@ type AccessLink struct {
 const (
 	OmittedShared   = "shared"
 	OmittedReceived = "received"
+	OmittedRestored = "restored"
 )
 
 // An Omission is content that links to the folders above it do not serve.
 type Omission struct {
-	// Reason is "shared" for a shared folder, or "received" for the files that outsiders upload to a folder.
+	// Reason is "shared" for a shared folder, "received" for the files that outsiders upload to a folder, or "restored" for a file or
+	// folder that has come back. The links omit that, or keep the version that they served, until their owners include it.
 	Reason string   `json:"reason"`
-	ID     string   `json:"id"`              // of that folder
-	Path   string   `json:"path"`            // of that folder
+	ID     string   `json:"id"`              // of that file or folder
+	Path   string   `json:"path"`            // likewise
 	Links  []string `json:"links,omitempty"` // ids of the working links that omit it
 }
 
@@ -103,7 +105,7 @@ type Omission struct {
 type Outsiders struct {
 	Read   bool `json:"read,omitempty"`   // through a link to it or to an enclosing folder
 	Upload bool `json:"upload,omitempty"` // through a file request
-	// a link to an enclosing folder omits the entry, for this reason: shared or received
+	// a link to an enclosing folder omits the entry, for this reason: shared, received or restored
 	Omitted string `json:"omitted,omitempty"`
 	// instead of read: links serve the entry, but only colleagues can open them
 	ColleaguesOnly bool `json:"colleagues_only,omitempty"`
@@ -144,6 +146,10 @@ type AccessChange struct {
 	Warnings   []string   `json:"warnings,omitempty"`   // the same in English; absent if there are no side effects
 
 	Pinned []AccessLink `json:"pinned,omitempty"` // links that keep working without later changes, also if their owners lose access
+	// the other links that keep working, although members lose access or the place is restricted
+	Remaining []AccessLink `json:"remaining,omitempty"`
+	// the members who lose files, but keep a copy of them in their trash
+	KeepCopy []AccessMember `json:"keep_copy,omitempty"`
 	// up to 1,000 messages that still offer the version that was sent of an overwritten file, each as one of its links
 	// with the recipients of all
 	Mailed []AccessLink `json:"mailed,omitempty"`

@@ -195,7 +195,8 @@ type RestoredFile struct {
 	File string `json:"file"` // its id in the backup
 	Name string `json:"name"`
 	// Did is the outcome: "new" (restored as a new file), "version" (restored as a new version), "same" (the cluster
-	// already has it) or "deleted" (not restored, because the file or version was permanently deleted).
+	// already has it), "deleted" (not restored, because the file or version was permanently deleted) or "hidden" (not restored,
+	// because some members of the destination may not see it).
 	Did     string `json:"did"`
 	Into    string `json:"into,omitempty"` // id of the file that now has the content
 	Version uint32 `json:"version,omitempty"`

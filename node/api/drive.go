@@ -244,7 +244,14 @@ type SearchResult struct {
 
 // FileVersions are the versions of a file.
 type FileVersions struct {
-	Versions []FileVersion `json:"versions"`
+	Versions []FileVersion   `json:"versions"`
+	Hidden   []HiddenVersion `json:"hidden,omitempty"` // only for managers
+}
+
+// A HiddenVersion is another team's history. It counts towards the quota, so a manager can delete it unread.
+type HiddenVersion struct {
+	Version uint32 `json:"version"`
+	Size    int64  `json:"size"`
 }
 
 // A FileVersion describes one version of a file.

@@ -170,6 +170,12 @@ type LinkDetails struct {
 	Unconfirmed []string `json:"unheard,omitempty"`
 }
 
+// DraftRecipients are the recipients with which a message is sent, for a link that a mail client has requested before.
+type DraftRecipients struct {
+	To      []string `json:"to"`                 // including Cc and Bcc
+	HasList bool     `json:"has_list,omitempty"` // there is also a list whose addresses the client does not know
+}
+
 // A LinkChange changes the settings of a link whose fields are present.
 type LinkChange struct {
 	Expires     time.Time `json:"expires,omitzero"`
@@ -231,6 +237,8 @@ type LinkUse struct {
 
 	Viewed   int       `json:"viewed,omitempty"` // views of the link's page, which may include those by link scanners
 	ViewedAt time.Time `json:"viewed_at,omitzero"`
+
+	AttachedAt time.Time `json:"attached_at,omitzero"` // when the sender last sent the file again as an attachment
 }
 
 // RevokeRequest revokes one link, all links to a file, or all links sent from a mailbox. Link together with File

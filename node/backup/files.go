@@ -40,12 +40,13 @@ import (
 //   - To repair a live version is to rewrite its damaged blocks from the backup.
 
 // Outcomes of restoring a file, reported in api.RestoredFile.Did: it became a new file or a new version, it was
-// already present, or it was skipped because it has been permanently deleted.
+// already present, or it was skipped because it has been permanently deleted, or is hidden from some members.
 const (
 	outcomeNew     = "new"
 	outcomeVersion = "version"
 	outcomeSame    = "same"
 	outcomeDeleted = "deleted"
+	outcomeHidden  = "hidden"
 )
 
 // RestoreFile restores files from the backup in r.Dir, an absolute path or an s3:// URL. See Backups.RestoreFile.
@@ -276,12 +277,16 @@ type restorePlan struct {
 func (f *fileRestorer) planRestore(tx *replication.Tx, file savedFile, savedVersion filerecords.Version, roots ...cid.Cid) (restorePlan, error) {
 	plan := restorePlan{RestoredFile: api.RestoredFile{File: string(file.ID), Name: file.Name, Path: file.path()}}
 	deleted, err := f.permanentlyDeleted(tx, file.ID, savedVersion)
-	if err == nil && deleted && f.includeDeleted {
-		return f.planRecovery(tx, plan, file, roots)
-	}
-	if err != nil || deleted {
+	if err != nil || deleted && !f.includeDeleted {
 		plan.Did = outcomeDeleted
 		return plan, err
+	}
+	mayReturn, err := f.mayReturn(tx, file.ID, savedVersion)
+	if err != nil {
+		return plan, err
+	}
+	if deleted && mayReturn {
+		return f.planRecovery(tx, plan, file, roots)
 	}
 
 	liveFile, current, err := filerecords.Newest(tx, file.ID)
@@ -297,6 +302,9 @@ func (f *fileRestorer) planRestore(tx *replication.Tx, file savedFile, savedVers
 	case unchanged && (sameDrive || drivetree.RightOf(tx, f.user, liveFile.Account) > 0):
 		plan.Did = outcomeSame
 		plan.Version = current.Number
+	case !mayReturn:
+		plan.Did = outcomeHidden
+		return plan, nil
 	// f.singleFile means that the request named this file, not a folder that contains it.
 	case sameDrive && f.singleFile && !file.withdrawn && len(locks) == 0:
 		plan.Did = outcomeVersion
@@ -457,12 +465,21 @@ func (f *fileRestorer) storeAndRecord(
 			return err
 		}
 
+		offeredBy, err := f.offeredBy(tx, file.ID, savedVersion.Root)
+		if err != nil {
+			return err
+		}
+		if plan.Recovered {
+			offeredBy = nil
+		}
+		content := stored.Content.Restored(savedVersion.Root, offeredBy)
+
 		switch {
 		case plan.Recovered: // in this transaction, so that no recovery goes unrecorded
 			adminlog.Record(tx, recovery)
 			filerecords.NoteRecovered(tx, file.ID, stored.Content.Root)
 		case plan.Did == outcomeVersion:
-			return f.addVersion(tx, file.ID, plan.replaced, stored.Content, now)
+			return f.addVersion(tx, file.ID, plan.replaced, content, now)
 		case file.attachment:
 			upload := authz.SentMessage{Account: f.targetDrive, Created: now}
 			id, err := filerecords.Attach(tx, newID, upload, plan.Name, stored.Content)
@@ -473,13 +490,13 @@ func (f *fileRestorer) storeAndRecord(
 			return err
 		}
 
-		folder, err := f.makeFolder(tx, plan.folder, folderIDs, now)
+		folder, err := f.makeFolder(tx, plan.folder, folderIDs, offeredBy, now)
 		if err != nil {
 			return err
 		}
 		plan.Into = string(newID)
 		actor := drivetree.Actor{Account: f.targetDrive, At: now}
-		restored, err := filerecords.Add(tx, f.targetDrive, newID, folder, plan.Name, stored.Content, actor)
+		restored, err := filerecords.Add(tx, f.targetDrive, newID, folder, plan.Name, content, actor)
 		if err != nil {
 			return err
 		}
@@ -535,13 +552,16 @@ func (f *fileRestorer) addVersion(
 	return err
 }
 
-// makeFolder creates the missing folders of a path, and returns the id of the last one.
+// makeFolder creates the missing folders of a path, and returns the id of the last one. Only the given links show the new ones.
 func (f *fileRestorer) makeFolder(
-	tx *replication.Tx, target targetFolder, ids []authz.FileID, now time.Time,
+	tx *replication.Tx, target targetFolder, ids []authz.FileID, offeredBy drivetree.Messages, now time.Time,
 ) (authz.FileID, error) {
 	actor := drivetree.Actor{Account: f.targetDrive, At: now}
 	e, err := drivetree.MakeFolders(tx, f.targetDrive, topOf(tx, f.targetDrive), target.path, ids, actor)
-	return e.ID, err
+	if err != nil || !slices.Contains(ids, e.ID) {
+		return e.ID, err
+	}
+	return e.ID, filerecords.Withhold(tx, ids[0], offeredBy, now)
 }
 
 // restoreFolder creates a folder that was empty in the backup, unless it still exists, at its path or elsewhere, or
@@ -570,7 +590,11 @@ func (f *fileRestorer) restoreFolder(ctx context.Context, folder drivetree.Desce
 		if err := checkCanReceive(tx, f.targetDrive); err != nil {
 			return err
 		}
-		_, err = f.makeFolder(tx, target, ids, now)
+		offeredBy, err := f.offeredBy(tx, folder.ID, cid.Undef)
+		if err != nil {
+			return err
+		}
+		_, err = f.makeFolder(tx, target, ids, offeredBy, now)
 		return err
 	})
 

@@ -129,6 +129,22 @@ func (l *Links) MailedLink(ctx context.Context, account authz.AccountID, link st
 	return m, err
 }
 
+// RecordAttached notes that recipients have got the link's files as attachments, which nobody can recall.
+func (l *Links) RecordAttached(ctx context.Context, m MailedLink, to []authz.Address) error {
+	var uses []authz.Use
+	for _, address := range to {
+		uses = append(uses, authz.Use{Recipient: authz.RecipientHash(m.Grant, address), AttachedLast: l.Cluster.Now()})
+	}
+	return l.Cluster.Ledger.Update(ctx, func(tx *replication.Tx) error {
+		for _, f := range m.Files {
+			if err := authz.AddUses(tx, m.Grant, f.ID, uses...); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
 func (l *Links) sentAttachments(tx authz.Reader, g *authz.Grant) (files []Attachment, err error) {
 	for _, f := range g.Files {
 		if linkstate.IsFolder(f) {

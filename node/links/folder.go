@@ -56,10 +56,6 @@ func (s *Sharing) grantFolder(tx *replication.Tx, id authz.FileID) (authz.GrantF
 	if err == nil {
 		err = s.Terms.checkForFolder(s.Mode)
 	}
-	var returns drivetree.Returns
-	if err == nil {
-		returns, err = drivetree.LoadReturns(tx)
-	}
 
 	return authz.GrantFile{
 		File:   id,
@@ -69,6 +65,5 @@ func (s *Sharing) grantFolder(tx *replication.Tx, id authz.FileID) (authz.GrantF
 		Chosen: true,
 
 		LedgerIndex: tx.Index(),
-		Returns:     returns.Count,
 	}, err
 }

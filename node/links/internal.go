@@ -12,11 +12,11 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file restricts the links of mail that goes only to colleagues, so that a reply cannot reveal them to outsiders.
+// This file restricts the links of mail that goes only to colleagues, so that a reply reveals them to nobody else.
 
 // protectInternal applies orgsettings.Policy.ProtectsInternal. It yields to a sender who chose verification, a password or
 // resharing.
-func (t *Terms) protectInternal(tx *replication.Tx, l *Links, s authz.SentMessage, p api.LinkPolicy) error {
+func (t *Terms) protectInternal(tx *replication.Tx, l *Links, s authz.SentMessage) error {
 	stored, err := orgsettings.LoadPolicy(tx)
 	isMail := s.OfMessage() || t.ofDraft
 	if err != nil || !stored.ProtectsInternal() || !isMail || t.Verification || t.Reshare || t.password != "" {
@@ -29,25 +29,25 @@ func (t *Terms) protectInternal(tx *replication.Tx, l *Links, s authz.SentMessag
 
 	t.ViaLogin = t.allCanLogIn(tx, s)
 
-	// Required verification is stricter, but would lock out the members of a distribution list. Any address without an
-	// account may be one.
-	mayBeList := func(a authz.Address) bool { return OwnerOfAddress(tx, a) == "" }
-	if MailNeedsVerification(p) && !slices.ContainsFunc(t.To, mayBeList) {
-		return nil
-	}
 	t.Verification = true
-	t.internal = domains
+	if t.hasList || slices.ContainsFunc(t.recipients(s), func(a authz.Address) bool { return OwnerOfAddress(tx, a) == "" }) {
+		t.internal = domains // an address without an account may be a list, and stands for all colleagues
+	}
 	return nil
+}
+
+// recipients returns To without the address that only stands for the link in the sender's Sent folder.
+func (t *Terms) recipients(s authz.SentMessage) []authz.Address {
+	last := len(t.To) - 1
+	if t.Each && t.Origin == OutgoingMail && last > 0 && (t.To[last] == s.From || t.To[last] == s.SentAs) {
+		return t.To[:last]
+	}
+	return t.To
 }
 
 // allCanLogIn reports whether every recipient has an account with a login.
 func (t *Terms) allCanLogIn(tx authz.Reader, s authz.SentMessage) bool {
-	to := t.To
-	last := len(to) - 1
-	if t.Each && t.Origin == OutgoingMail && last > 0 && (to[last] == s.From || to[last] == s.SentAs) {
-		to = to[:last] // this link is for the Sent folder
-	}
-	return !slices.ContainsFunc(to, func(a authz.Address) bool { return LacksLogin(tx, OwnerOfAddress(tx, a)) })
+	return !slices.ContainsFunc(t.recipients(s), func(a authz.Address) bool { return LacksLogin(tx, OwnerOfAddress(tx, a)) })
 }
 
 // LocksOut reports whether the files of a message should stay attached: its links would be restricted because it is
@@ -60,7 +60,7 @@ func (l *Links) LocksOut(ctx context.Context, s authz.SentMessage, t Terms) (boo
 		if err != nil || t.Verification || MailNeedsVerification(policy) {
 			return err
 		}
-		err = t.protectInternal(tx, l, s, policy)
+		err = t.protectInternal(tx, l, s)
 		needsCodes = t.Verification && !t.ViaLogin
 		return err
 	})

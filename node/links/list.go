@@ -127,6 +127,7 @@ func (a Admin) share(ctx context.Context, r api.ShareRequest, forMessage bool) (
 			Account: account,
 			From:    from,
 			Created: a.Core.Cluster.Now(),
+			IsDraft: terms.mayBeReaddressed(),
 		},
 	})
 	if err != nil {
@@ -464,6 +465,7 @@ func describeFile(
 			Fetched:    int(u.Fetched),
 			Viewed:     int(u.Viewed),
 			ViewedAt:   u.ViewedLast,
+			AttachedAt: u.AttachedLast,
 		}
 		if !u.ViewedLast.IsZero() {
 			use.Viewed = max(use.Viewed, 1)

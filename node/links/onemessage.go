@@ -19,11 +19,12 @@ import (
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/filerecords"
+	"github.com/valise-mail/valise/node/links/linksettings"
 	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
-// This file lets the pinned links of a message serve a later version.
+// This file lets the links of a message serve another version.
 
 // ShareForMessage creates links that count as one message.
 func (s UserService) ShareForMessage(
@@ -35,7 +36,7 @@ func (s UserService) ShareForMessage(
 
 // isUnmailed is the directRule that separates a message from all others, even if they were sent from the drive.
 func isUnmailed(f filerecords.File, g *authz.Grant, sent authz.SentMessage) bool {
-	return !sent.OfMessage() && isDirect(f, g, sent)
+	return !sent.IsForPeople() && isDirect(f, g, sent)
 }
 
 // FileToReplace is like FileToChange. A link that would not serve an ordinary edit selects only its own message.
@@ -79,11 +80,14 @@ func ownLinkTo(tx authz.Reader, account authz.AccountID, link authz.GrantID, id 
 	return g, g.Files[i], nil
 }
 
-// UpdateMessage gives the recipients of a link's message the newest version of a file. With live, they also get later ones. For
-// a folder, it confirms a link that a move has closed.
+// UpdateMessage gives the recipients of a link's message the chosen version of a file. For a folder, it confirms a link that a move
+// has closed, or else includes the restored files that the link lacks.
 func (s UserService) UpdateMessage(
-	ctx context.Context, caller authtypes.Caller, file, link string, live bool, c *api.Condition,
+	ctx context.Context, caller authtypes.Caller, file, link string, choice filerecords.Choice, c *api.Condition,
 ) (done api.PutDone, err error) {
+	if choice.Live && choice.Pinned {
+		return done, errkind.Invalidf("a link cannot both follow changes and keep a version")
+	}
 	l, id := s.Core, authz.FileID(file)
 	grant, err := authz.ParseGrantID(link)
 	if err != nil {
@@ -93,37 +97,43 @@ func (s UserService) UpdateMessage(
 		return done, err
 	}
 	var grants []authz.Grant
-	var newest filerecords.Version
+	var newest, chosen filerecords.Version
 	err = l.Cluster.Ledger.View(func(tx *replication.Tx) (err error) {
 		_, newest, _ = filerecords.Newest(tx, id) // a folder has no version
 		grants, done.Others, err = linksToUpdate(tx, caller.Account, grant, id)
+		if chosen = newest; err == nil && choice.Version > 0 {
+			chosen, err = filerecords.VisibleVersion(tx, caller.Account, id, choice.Version)
+		}
 		return err
 	})
 	if err != nil {
 		return done, err
 	}
 	done.File = file
-	if newest.Number > 0 {
-		done.CID, done.Size, done.Version = newest.Root.String(), newest.Size, newest.Number
+	if newest.Number == 0 && choice.Pinned {
+		return done, linksettings.ErrFolder
 	}
-	if c != nil && !c.Allows(done.CID) {
-		return done, fmt.Errorf("%w: its newest version is %s", api.ErrChanged, done.CID)
+	var newestCID string
+	if newest.Number > 0 {
+		newestCID = newest.Root.String()
+		done.CID, done.Size, done.Version = chosen.Root.String(), chosen.Size, chosen.Number
+	}
+	if c != nil && !c.Allows(newestCID) {
+		return done, fmt.Errorf("%w: its newest version is %s", api.ErrChanged, newestCID)
+	}
+	if newest.Number == 0 && !slices.ContainsFunc(grants, func(g authz.Grant) bool { return linkstate.AwaitsConfirmation(&g, id) }) {
+		return done, s.includeRestored(ctx, caller, id, grants)
 	}
 
-	event := s.adminFor(caller).NewEvent(adminlog.LinkChanged).WithDetail("updated to version %d", newest.Number)
-	if live || newest.Number == 0 {
+	event := s.adminFor(caller).NewEvent(adminlog.LinkChanged).WithDetail("updated to version %d", chosen.Number)
+	if choice.Live || newest.Number == 0 {
 		event = event.WithDetail("live")
 	}
+	now := l.Cluster.Now()
 	return done, cmp.Or(l.Cluster.Ledger.UpdateEach(ctx, len(grants), func(tx *replication.Tx, i int) error {
-		g, granted, err := ownLinkTo(tx, caller.Account, grants[i].ID, id)
-		if err := cmp.Or(caller.Check(tx), err); err != nil {
+		g, granted, err := updatableLink(tx, caller, grants[i].ID, id)
+		if err != nil {
 			return err
-		}
-		if !MayShare(tx, g.Account, granted) {
-			if e, err := drivetree.FindAny(tx, id); err == nil && drivetree.LimitOf(tx, g.Account, e.Resource()).Check() != nil {
-				return drivetree.ErrWithheld
-			}
-			return errhint.As(errors.New("you may no longer share this file or folder"), api.ErrForbidden)
 		}
 		adminlog.Record(tx, event.WithNewKey().OfGrant(g).Of(g.Account, id))
 		if linkstate.IsFolder(granted) {
@@ -135,8 +145,23 @@ func (s UserService) UpdateMessage(
 		if _, current, err := filerecords.Newest(tx, id); err != nil || !current.Root.Equals(newest.Root) {
 			return cmp.Or(err, api.ErrChanged)
 		}
-		return filerecords.UpdateLink(tx, g.ID, id, live)
+		return filerecords.UpdateLink(tx, g.ID, id, choice, now)
 	})...)
+}
+
+// updatableLink is ownLinkTo for a file or folder that the caller may still share.
+func updatableLink(tx *replication.Tx, caller authtypes.Caller, link authz.GrantID, id authz.FileID) (authz.Grant, authz.GrantFile, error) {
+	if err := caller.Check(tx); err != nil {
+		return authz.Grant{}, authz.GrantFile{}, err
+	}
+	g, granted, err := ownLinkTo(tx, caller.Account, link, id)
+	if err != nil || MayShare(tx, g.Account, granted) {
+		return g, granted, err
+	}
+	if e, err := drivetree.FindAny(tx, id); err == nil && drivetree.LimitOf(tx, g.Account, e.Resource()).Check() != nil {
+		return g, granted, drivetree.ErrWithheld
+	}
+	return g, granted, errhint.As(errors.New("you may no longer share this file or folder"), api.ErrForbidden)
 }
 
 // linksToUpdate returns the links to a file of the message that has a link, and counts the file's other messages and shares.
@@ -188,10 +213,10 @@ func (l *Links) UpdatePinned(ctx context.Context, account authz.AccountID, id au
 		return err
 	}
 	return cmp.Or(l.Cluster.Ledger.UpdateEach(ctx, len(links), func(tx *replication.Tx, i int) error {
-		if _, current, err := filerecords.Newest(tx, id); err != nil || !current.Root.Equals(newest) {
+		if _, current, err := filerecords.NewestIncludingTrash(tx, id); err != nil || !current.Root.Equals(newest) {
 			return cmp.Or(err, api.ErrChanged)
 		}
-		return filerecords.UpdateLink(tx, links[i], id, false /* live */)
+		return filerecords.UpdateLink(tx, links[i], id, filerecords.Choice{}, l.Cluster.Now())
 	})...)
 }
 

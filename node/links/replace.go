@@ -209,8 +209,8 @@ func (a Admin) replaceIn(ctx context.Context, p *replacement, links []linkedFile
 	return right, err
 }
 
-// rightFile checks that the replacement is still possible, and returns the entry to add. That is pinned, because the
-// sender has chosen one version.
+// rightFile checks that the replacement is still possible, and returns the entry to add. That starts like the link
+// of a new message.
 func (p *replacement) rightFile(tx *replication.Tx, now time.Time) (none authz.GrantFile, err error) {
 	g, err := authz.LoadGrant(tx, p.grant.ID)
 	if err != nil {
@@ -228,7 +228,7 @@ func (p *replacement) rightFile(tx *replication.Tx, now time.Time) (none authz.G
 		return none, err
 	}
 	const fromDrive = true
-	sharing := Sharing{SentMessage: sent, Mode: authz.Pinned}
+	sharing := Sharing{SentMessage: sent, Mode: authz.Following}
 	sharing.SentMessage.Account = g.Account
 	entry, err := sharing.grantEntry(tx, file.ID, fromDrive)
 	if err != nil {
@@ -244,7 +244,7 @@ func (p *replacement) rightFile(tx *replication.Tx, now time.Time) (none authz.G
 		}
 	}
 	if !slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == right.File }) {
-		return right, nil
+		return filerecords.NewLink(tx, right, sharing.SentMessage)
 	}
 
 	// A file is revoked by its ID, so a corrected version of the wrong file needs another one.
@@ -253,10 +253,12 @@ func (p *replacement) rightFile(tx *replication.Tx, now time.Time) (none authz.G
 			"download the file, and upload it as the replacement")
 	}
 	right.File = splitFileID(file.ID, "replaces", string(p.wrong.File), entry.root.String(), g.ID.String())
-	if _, _, err := filerecords.NewestIncludingTrash(tx, right.File); err == nil {
-		return right, nil
+	if _, _, err := filerecords.NewestIncludingTrash(tx, right.File); err != nil {
+		if err := filerecords.ForkVersions(tx, file.ID, right.File, sent.ID, now, []cid.Cid{entry.root}); err != nil {
+			return none, err
+		}
 	}
-	return right, filerecords.ForkVersions(tx, file.ID, right.File, sent.ID, now, []cid.Cid{entry.root})
+	return filerecords.NewLink(tx, right, sharing.SentMessage)
 }
 
 // describe adds the uses of the wrong file, and the forwards that have lost it.

@@ -54,6 +54,8 @@ type File struct {
 	blobs.PlacedContent
 	ExistingID   authz.FileID // set for an existing entry
 	ExistingRoot cid.Cid      // selects one of its versions; undefined: the newest
+
+	PassedOnFrom authz.SentMessageID // see authz.GrantFile
 }
 
 // Shared is the result of Share: the links to insert into a message.
@@ -250,8 +252,10 @@ func (l *Links) recordShare(tx *replication.Tx, s *shareAttempt) error {
 			err = entry.pin(tx, f)
 			entry.file.Chosen = s.Terms.ForwardedBy != "" // as another message, it would stop edits from reaching the first
 		}
-		if err == nil && !linkstate.IsFolder(entry.file) && s.archived == nil {
-			entry.file, err = filerecords.NewLink(tx, entry.file, s.SentMessage)
+		if linkstate.IsFolder(entry.file) {
+			entry.file.PassedOnFrom = f.PassedOnFrom
+		} else if err == nil && s.archived == nil {
+			entry.file, err = filerecords.NewLink(tx, entry.file, s.record())
 		}
 		if err != nil {
 			return err
@@ -390,7 +394,7 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 		}
 	}
 	// Clients upload local files to Attachments before they mail them, and identical ones become one file there.
-	isAttachment := file.Container == filerecords.Attachments && s.SentMessage.OfMessage() || s.Terms.forMessage
+	isAttachment := file.Container == filerecords.Attachments && s.record().IsForPeople() || s.Terms.forMessage
 	granted := authz.GrantFile{
 		File:   id,
 		Name:   file.Name,
@@ -403,6 +407,18 @@ func (s *Sharing) grantEntry(tx *replication.Tx, id authz.FileID, fromDrive bool
 	return grantedEntry{file: granted, root: newest.Root, version: file.Newest}, nil
 }
 
+// record returns the sent-message record with its recipients and author.
+func (s *Sharing) record() authz.SentMessage {
+	sent := s.SentMessage
+	if s.To != nil {
+		sent.To = s.To.IDs()
+	}
+	if authors := s.Author.IDs(); len(authors) > 0 {
+		sent.By, sent.Addressees = authors[0], authors[1:]
+	}
+	return sent
+}
+
 // issueGrants stores the sent-message record with its recipients and author, and the grants for the given files.
 func (s *Sharing) issueGrants(tx *replication.Tx, grants []authz.Grant, files []authz.GrantFile) error {
 	grants = slices.Clone(grants)
@@ -412,11 +428,7 @@ func (s *Sharing) issueGrants(tx *replication.Tx, grants []authz.Grant, files []
 
 	s.To.Record(tx)
 	s.Author.Record(tx)
-	sent := s.SentMessage
-	sent.To = s.To.IDs()
-	if authors := s.Author.IDs(); len(authors) > 0 {
-		sent.By, sent.Addressees = authors[0], authors[1:]
-	}
+	sent := s.record()
 	if err := authz.IssueGrants(tx, sent, grants...); err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ func (l *Links) ShareUpload(
 	}
 	terms.ofDraft = r.ForDraft
 	sent := authz.SentMessage{ID: authz.SentMessageID(authz.NewID()), Account: account, From: from, Created: l.Cluster.Now()}
+	sent.IsDraft = terms.mayBeReaddressed()
 	if err := terms.prepare(ctx, l, sent); err != nil {
 		return api.PutDone{}, l.offerOpenLink(err, account, r.Terms)
 	}

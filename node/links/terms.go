@@ -28,6 +28,7 @@ type Terms struct {
 	followNewest bool            // the owner has chosen a live link
 	forMessage   bool            // the sender's mail client puts the link into a message
 	ofDraft      bool            // To lists the recipients that a message has so far, while it is being written
+	hasList      bool            // the message also goes to a list whose addresses are unknown
 
 	Origin   origin
 	noExpiry bool   // the default expiry does not apply
@@ -102,14 +103,7 @@ func (t Terms) grants(s authz.SentMessage, signer authz.Signer, now time.Time) (
 			g.Given = authz.RecipientHash(g.ID, to) // whose personal link this is
 			recipients = []authz.Address{to}
 		}
-		if len(recipients) == 0 { // a link for all colleagues must name someone
-			recipients = []authz.Address{s.From}
-		}
-		if t.Verification {
-			for _, a := range recipients {
-				g.Recipients = append(g.Recipients, authz.RecipientHash(g.ID, a))
-			}
-		}
+		g.Recipients = t.recipientHashes(g.ID, recipients, s.From)
 
 		token, err := authz.Issue(signer, authz.Claims{
 			Grant:   g.ID,
@@ -129,6 +123,20 @@ func (t Terms) grants(s authz.SentMessage, signer authz.Signer, now time.Time) (
 	return grants, links, nil
 }
 
+// recipientHashes returns authz.Grant.Recipients.
+func (t Terms) recipientHashes(link authz.GrantID, recipients []authz.Address, sender authz.Address) (hashes [][32]byte) {
+	if !t.Verification {
+		return nil
+	}
+	if len(recipients) == 0 { // a link for all colleagues must name someone
+		recipients = []authz.Address{sender}
+	}
+	for _, a := range recipients {
+		hashes = append(hashes, authz.RecipientHash(link, a))
+	}
+	return hashes
+}
+
 // prepare applies the sharing policy, checks the result, and hashes the password. It is idempotent.
 func (t *Terms) prepare(ctx context.Context, l *Links, s authz.SentMessage) error {
 	wantedVerification := t.Verification
@@ -140,7 +148,7 @@ func (t *Terms) prepare(ctx context.Context, l *Links, s authz.SentMessage) erro
 		if err := CheckSharingPolicyKnown(tx); err != nil {
 			return err
 		}
-		if err := t.protectInternal(tx, l, s, policy); err != nil {
+		if err := t.protectInternal(tx, l, s); err != nil {
 			return err
 		}
 		return t.applyPolicy(policy, s.Created)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -258,4 +259,25 @@ func TestMailToCustomersDoesNotRevealTheUserBehindASharedAddress(t *testing.T) {
 	if mails := strings.Join(c.inbox(patAddress), ""); strings.Contains(mails, annAddress) || !strings.Contains(mails, "Reply-To: <"+sharedAddress) {
 		t.Errorf("got\n%s", mails)
 	}
+}
+
+func TestRequestToALeaverReachesTheSuccessor(t *testing.T) {
+	t.Parallel()
+	c := newCompany(t, nodetest.New(t), defaultPolicy)
+	bob, dan := nodetest.NewEmployee(t, c.node, "bob"), nodetest.NewEmployee(t, c.node, "dan")
+	link := c.sendFile(bob.Address)
+	r := api.OffboardRequest{Account: annAddress, To: dan.Address, Links: api.KeepLinks}
+	nodetest.Eventually(t, "the offboarding", func() bool {
+		return must.Value[api.Offboarding](t)(c.node.Admin().Offboard(t.Context(), r)).Done
+	})
+
+	c.askForAccess(link, patAddress).WantText("Request sent")
+	nodetest.WantEqual(t, "requests to the leaver", len(c.inbox(annAddress)), 0)
+	i := slices.IndexFunc(c.inbox(dan.Address), func(mail string) bool { return strings.Contains(mail, patAddress) })
+	if i < 0 {
+		t.Fatalf("the successor got %q, want a request", c.inbox(dan.Address))
+	}
+	page := c.openNotice(urlPattern.FindString(c.inbox(dan.Address)[i]))
+	page.Submit(page.Location.Path).WantText("now opens for")
+	c.openWithCode(link, patAddress)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/valise-mail/valise/node"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/internal/nodetest"
+	"github.com/valise-mail/valise/node/links"
 )
 
 // sendThroughFilter starts a node behind an MTA. A provisioned user without a mail server sends Bob a link through it.
@@ -131,4 +132,23 @@ func damagePacks(t *testing.T, fs vfs.FS, dir string) {
 		}
 		must.OK(t, pack.Close())
 	}
+}
+
+func TestReplaceReportsAFileThatWasSentAgain(t *testing.T) {
+	t.Parallel()
+	a := newAttachTest(t, nodetest.Config(t))
+	a.submit("[link] Plans", toBob, toJoe)
+	a.wantMail("!" + planContent)
+	page := openResendPage(t, a.tab, "Plans")
+	a.server.set(toJoe, nil)
+	resend(page, toBob, toJoe).WantText("no such user")
+
+	link := path.Base(path.Dir(page.Location.Path))
+	right := api.Replacement{With: a.Save("", "right.pdf", "the second plan").ID}
+	result, err := links.UserService{Core: a.Node.Links}.ReplaceAttachment(t.Context(), a.Caller(), link, right)
+	must.OK(t, err)
+	if len(result.Uses) != 1 || result.Uses[0].Visitor != toBob || result.Uses[0].AttachedAt.IsZero() {
+		t.Errorf("uses = %+v, want only the attachment for %s", result.Uses, toBob)
+	}
+	a.tab.Open("/links?find=Plans").OpenMessage().WantText("received as an attachment")
 }

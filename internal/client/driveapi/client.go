@@ -501,12 +501,24 @@ func (c *Client) Sent(ctx context.Context, to string, limit int) ([]api.LinkStat
 	return links[:min(limit, len(links))], nil
 }
 
-// UpdateMessage gives the message that has a link the newest version of a file. If cid is set, that version must have it. With live,
-// the link also follows later changes.
-func (c *Client) UpdateMessage(ctx context.Context, file, link, cid string, live bool) (done api.PutDone, err error) {
-	r := Request{Method: http.MethodPost, Path: "files/" + url.PathEscape(file) + "/links/" + url.PathEscape(link) + "/newest"}
-	if live {
-		r.Query = url.Values{"live": {"1"}}
+// A LinkVersion is the version that a link is to serve. The zero value is the newest, and keeps a live link live.
+type LinkVersion struct {
+	Live   bool // follow later changes
+	Pinned bool // do not
+	Number int  // keep this one
+}
+
+// UpdateMessage gives the message that has a link another version of a file. If cid is set, the newest version must have it.
+func (c *Client) UpdateMessage(ctx context.Context, file, link, cid string, v LinkVersion) (done api.PutDone, err error) {
+	r := Request{Method: http.MethodPost, Path: "files/" + url.PathEscape(file) + "/links/" + url.PathEscape(link) + "/newest", Query: url.Values{}}
+	if v.Live {
+		r.Query.Set("live", "1")
+	}
+	if v.Pinned {
+		r.Query.Set("pinned", "1")
+	}
+	if v.Number != 0 {
+		r.Query.Set("version", strconv.Itoa(v.Number))
 	}
 	if cid != "" {
 		r.Header = map[string]string{"If-Match": `"` + cid + `"`}

@@ -188,6 +188,8 @@ var table = map[string][]Kind{
 		{"nzm", Dropped, Ignored, "history mark"},
 		{"nzo", Dropped, Ignored, "oldest history mark"},
 		{"nzr", Dropped, Ignored, "declared rollback"},
+		{"tF", Restored, Compared, "last members of a shared folder that has ended"},
+		{"tI", Dropped, Ignored, "end of a restriction"},
 		{"tK", Restored, Ignored, "locked files by drive"},
 		{"tL", Dropped, Ignored, "lease of a computer that holds locks"},
 		{"tM", Restored, Ignored, "unfinished moves between drives"},

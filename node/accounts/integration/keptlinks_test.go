@@ -56,27 +56,31 @@ func linkStates(t *testing.T, e nodetest.Employee) (states []string) {
 	return states
 }
 
-// Offboarding can keep Ann's link to her own folder, but not her link to a shared folder. The dry run reports that.
-func TestLinksThatCannotBeKeptAreReported(t *testing.T) {
+// Offboarding keeps Ann's link to her own folder, and passes her link to a shared folder to Bob. The dry run reports that.
+func TestLinksToSharedFoldersPassToTheSuccessor(t *testing.T) {
 	t.Parallel()
 	n, ctx := nodetest.New(t), t.Context()
 	ann := nodetest.NewEmployee(t, n, "ann")
 	bob := nodetest.NewEmployee(t, n, "bob")
-	ann.NewLink(ann.NewSharedFolder("Team", bob.Address, "write").ID, api.Terms{})
+	team := ann.NewSharedFolder("Team", bob.Address, "write")
+	link := ann.NewLink(team.ID, api.Terms{})
 	ann.NewLink(ann.Apply(api.DriveStep{Make: "Own"}).ID, api.Terms{})
 	must.Value[api.AccountStatus](t)(n.Admin().ChangeAccount(ctx,
 		api.ChangeAccountRequest{Account: ann.Address, Status: "disabled"}))
 
 	r := api.OffboardRequest{Account: ann.Address, To: bob.Address, Links: api.KeepLinks, DryRun: true}
 	plan := must.Value[api.Offboarding](t)(n.Admin().Offboard(ctx, r))
-	if plan.Links != 2 || plan.LinksLost != 1 || !strings.Contains(strings.Join(plan.Warnings, " "), "opens them again") {
-		t.Errorf("plan = %+v, want 2 links, 1 of them lost, and a warning that links reopen", plan)
+	warnings := strings.Join(plan.Warnings, " ")
+	if plan.Links != 2 || plan.LinksLost != 0 || !nodetest.ContainsAll(warnings, "opens them again", "passes to the colleague") {
+		t.Errorf("plan = %+v, want 2 links, of which 1 passes on, and a warning that links reopen", plan)
 	}
 
 	nodetest.Offboard(t, ann, bob, api.KeepLinks)
-	if diff := cmp.Diff([]string{"Own: open", "Team: unavailable"}, linkStates(t, ann)); diff != "" {
+	if diff := cmp.Diff([]string{"Own: open", "Team: open"}, slices.Concat(linkStates(t, ann), linkStates(t, bob))); diff != "" {
 		t.Error(diff)
 	}
+	bob.Save(team.ID, "offer.txt", "offer")
+	nodetest.WantServed(t, link+"/offer.txt", "offer")
 }
 
 // Revoking with AsSent withdraws the version that a link was sent with. Only links pinned to that version stop working.

@@ -59,7 +59,7 @@ func TestOffboardingHandsEverythingToTheColleague(t *testing.T) {
 	if len(plan.Managed) != 2 || len(plan.Other) != 1 || len(plan.Groups) != 1 {
 		t.Errorf("plan = %+v, want 2 managed folders, 1 other folder and 1 group", plan)
 	}
-	if len(plan.Warnings) != 1 || !strings.HasPrefix(plan.Warnings[0], "1 link to shared folders cannot be kept") {
+	if len(plan.Warnings) != 1 || !strings.HasPrefix(plan.Warnings[0], "1 link to a shared folder passes to the colleague") {
 		t.Errorf("warnings: %q", plan.Warnings)
 	}
 	stored := must.Value[api.MyShared](t)(ann.Shared(ctx)).Stored // the dry run has left her logged in
@@ -111,7 +111,10 @@ func TestOffboardingHandsEverythingToTheColleague(t *testing.T) {
 		t.Errorf("the folder stores %d bytes, the account stored %d", got, stored)
 	}
 	nodetest.WantNoMiscounts(t, n)
-	org.wantNoNewWorkServed(t)
+	org.bob.Save(org.team.ID, "plan.txt", "new work")
+	nodetest.WantServed(t, org.newestLink, "as sent")
+	nodetest.WantServed(t, org.folderLink+"/plan.txt", "new work") // Carol owns it now
+	nodetest.WantServed(t, org.ownLink, "her own")
 	nodetest.WantServed(t, attachment.Link, "sent")
 
 	// Repeating the offboarding changes nothing.
@@ -411,9 +414,9 @@ func TestOffboardingAPredecessor(t *testing.T) {
 		api.AccountRequest{Address: org.ann.Address, Successor: true}))
 
 	r := api.OffboardRequest{Account: string(org.ann.ID), To: org.bob.Address, Links: api.KeepLinks, DryRun: true}
-	warnings := strings.Join(must.Value[api.Offboarding](t)(org.n.Admin().Offboard(t.Context(), r)).Warnings, "\n")
-	if !strings.Contains(warnings, "lost all memberships") || !strings.Contains(warnings, "1 link to shared folders") {
-		t.Errorf("warnings: %s", warnings)
+	plan := must.Value[api.Offboarding](t)(org.n.Admin().Offboard(t.Context(), r))
+	if !nodetest.ContainsAll(strings.Join(plan.Warnings, "\n"), "lost all memberships", "no longer manages") || plan.LinksLost != 1 {
+		t.Errorf("plan: %+v", plan)
 	}
 
 	done := nodetest.Offboard(t, org.ann, org.bob, api.KeepLinks)

@@ -4,6 +4,7 @@ package apitext
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/valise-mail/valise/internal/base/errhint"
@@ -46,14 +47,15 @@ func AccessWarnings(c api.AccessChange) (warnings []string) {
 	add("this removes access for %s", members(c.Lost), 0)
 	add("this removes access through %s", links(c.Lost), c.Lost.More)
 	add("access remains, without later changes, through %s", links(api.Audience{Links: c.Pinned}), 0)
+	add("access remains through %s", links(api.Audience{Links: c.Remaining}), 0)
+	add("to end it, run %s", revokeCommands(slices.Concat(c.Pinned, c.Remaining)), 0)
+	add("a copy stays in the trash, and can be read by %s", members(api.Audience{Members: c.KeepCopy}), 0)
 	if len(c.EndedLocks) > 0 {
 		warnings = append(warnings, EndedLocks(c.EndedLocks))
 	}
-	for _, o := range c.Omitted {
-		warnings = append(warnings, Omission(o))
-	}
+	warnings = append(warnings, Omissions(c.Omitted)...)
 	if c.Kept > 0 {
-		warnings = append(warnings, errhint.Plural(c.Kept, "mailed link keeps its", "mailed links keep their")+
+		warnings = append(warnings, errhint.Plural(c.Kept, "sent link keeps its", "sent links keep their")+
 			` version; to give a message the new one, run "valise sent --update LINK-ID"`)
 	}
 	if len(c.Mailed) > 0 {
@@ -63,6 +65,17 @@ func AccessWarnings(c api.AccessChange) (warnings []string) {
 		warnings = append(warnings, AccessIncomplete)
 	}
 	return warnings
+}
+
+func revokeCommands(links []api.AccessLink) (commands []string) {
+	for _, l := range links {
+		if l.Own {
+			commands = append(commands, fmt.Sprintf(`"valise sent --revoke %s --file %s"`, l.Link, l.Target))
+		} else {
+			commands = append(commands, fmt.Sprintf(`"valise folder links --revoke %s FOLDER"`, l.Link))
+		}
+	}
+	return commands
 }
 
 // sentVersionStays warns that a new version does not take the old one from the recipients of some messages.
@@ -86,12 +99,31 @@ func StillOpen(open api.Audience) string {
 // AccessIncomplete explains the field of that name.
 const AccessIncomplete = "there are too many files to check who has access to each one"
 
-// Omission explains what folder links do not serve.
-func Omission(o api.Omission) string {
-	if o.Reason == api.OmittedShared {
-		return fmt.Sprintf("%q is a shared folder, so links to the folders above it omit it; it needs a link of its own", o.Path)
+// Omissions explains what folder links do not serve.
+func Omissions(omitted []api.Omission) (sentences []string) {
+	var restored, linkIDs []string
+	for _, o := range omitted {
+		switch o.Reason {
+		case api.OmittedShared:
+			sentences = append(sentences,
+				fmt.Sprintf("%q is a shared folder, so links to the folders above it omit it; it needs a link of its own", o.Path))
+		case api.OmittedReceived:
+			sentences = append(sentences,
+				fmt.Sprintf("files that outsiders upload to %q are hidden from links to that folder and to those above it", o.Path))
+		case api.OmittedRestored:
+			restored = append(restored, strconv.Quote(o.Path))
+			linkIDs = append(linkIDs, o.Links...)
+		}
 	}
-	return fmt.Sprintf("files that outsiders upload to %q are hidden from links to that folder and to those above it", o.Path)
+	if len(restored) == 0 {
+		return sentences
+	}
+	id := "LINK-ID"
+	if slices.Sort(linkIDs); len(slices.Compact(linkIDs)) == 1 {
+		id = linkIDs[0]
+	}
+	return append(sentences, fmt.Sprintf(`a folder link does not get the restored %s until its owner runs "valise sent --update %s"`,
+		enumerate(restored, maxNamed, 0), id))
 }
 
 // OmittedFile explains why folder links do not serve a file that a user has stored.

@@ -12,7 +12,6 @@ import (
 	"github.com/valise-mail/valise/node/audit/adminlog"
 	"github.com/valise-mail/valise/node/cluster/closure"
 	"github.com/valise-mail/valise/node/drive/drivetree"
-	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/replication"
 )
@@ -175,7 +174,7 @@ func (c *comparison) hasLostVersions(tx authz.Reader, account authz.AccountID, l
 		return false
 	}
 	for v, err := range filerecords.Versions(tx, later.ID) {
-		if err != nil || driveview.IsVisible(tx, account, later.ID, v) && !driveview.IsVisible(c.later, reader, later.ID, v) {
+		if err != nil || filerecords.IsVisible(tx, account, later.ID, v) && !filerecords.IsVisible(c.later, reader, later.ID, v) {
 			return true
 		}
 	}

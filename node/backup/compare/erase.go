@@ -188,7 +188,15 @@ func (c *comparison) eraseFile(ctx context.Context, id authz.FileID) error {
 func isDraft(tx authz.Reader, id authz.FileID, v filerecords.Version) bool {
 	grantees, err := drivetree.FileGrantees(tx, id)
 	wasAddedLater := func(g drivetree.Grantee) bool { return g.FirstVersion > v.Number }
-	return err != nil || v.PrivateTo != "" || slices.ContainsFunc(grantees, wasAddedLater)
+	if err != nil || slices.ContainsFunc(grantees, wasAddedLater) {
+		return true
+	}
+	file, _, err := filerecords.NewestIncludingTrash(tx, id)
+	if err != nil {
+		return true
+	}
+	isSeenByAll, _ := filerecords.TeamsOf(tx, file, v).Cover(tx, file.Account, v.Created) // false after an error
+	return !isSeenByAll
 }
 
 func (c *comparison) noteUndeleted(drive authz.AccountID, what string) {

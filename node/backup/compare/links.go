@@ -104,8 +104,7 @@ func (c *comparison) restrictLink(tx *replication.Tx, g authz.Grant) error {
 	}
 	authz.RaiseUploadUsage(tx, g.ID, authz.LoadUploadUsage(c.later, g.ID))
 
-	isKept := func(recipient [32]byte) bool { return slices.Contains(later.Recipients, recipient) }
-	if err := authz.KeepRecipients(tx, g.ID, isKept, c.Now, cause); err != nil {
+	if err := c.restrictRecipients(tx, &g, &later); err != nil {
 		return err
 	}
 	settings := linksettings.OnlyRestrictions(g.LinkSettings, linksettings.WithAccessOf(g.LinkSettings, later.LinkSettings))
@@ -119,6 +118,24 @@ func (c *comparison) restrictLink(tx *replication.Tx, g authz.Grant) error {
 		}
 	}
 	return authz.EditGrant(tx, g.ID, settings, max(g.NextRevision(), later.Revision))
+}
+
+// restrictRecipients removes those that a link has lost. Only the link of a draft can change in other ways.
+func (c *comparison) restrictRecipients(tx *replication.Tx, g, later *authz.Grant) error {
+	switch {
+	case len(later.Recipients) == 0:
+		return nil
+	case len(g.Internal) > 0 && len(later.Internal) == 0 && c.isAfterAttack(): // the later recipients may be outsiders
+		return authz.RevokeGrant(tx, g.ID, c.Now, cause)
+	case len(g.Recipients) == 0, len(g.Internal) > 0 && len(later.Internal) == 0:
+		sent, err := authz.LoadSentMessage(tx, g.SentMessage)
+		if err != nil {
+			return err
+		}
+		return authz.SetRecipients(tx, g.ID, later.Recipients, later.Internal, sent.To)
+	}
+	isKept := func(recipient [32]byte) bool { return slices.Contains(later.Recipients, recipient) }
+	return authz.KeepRecipients(tx, g.ID, isKept, c.Now, cause)
 }
 
 func (c *comparison) restrictFile(tx *replication.Tx, g *authz.Grant, f authz.GrantFile, later *authz.Grant) error {

@@ -98,6 +98,8 @@ type driveDir struct {
 	trashDir string
 	// isClosed means that a restore has closed the item that is being exported, or a folder around it.
 	isClosed bool
+	// isHidden means that the item is history which some of those who can open the drive may not see.
+	isHidden bool
 }
 
 // pathIn returns the path, below d.path, that the current item has in "files", "versions" or "messages".
@@ -105,6 +107,9 @@ func (d driveDir) pathIn(part string, elements ...string) string {
 	name := path.Join(d.trashDir, part, path.Join(elements...))
 	if d.isClosed {
 		return path.Join("closed", name)
+	}
+	if d.isHidden {
+		return path.Join("hidden", name)
 	}
 	return name
 }
@@ -302,6 +307,15 @@ func (e *Export) exportTrash(ctx context.Context, dir driveDir, topPath string) 
 		dir.trashDir = path.Join("deleted", entry.Deleted.Format("2006-01-02 150405 ")+string(entry.ID))
 		var originalPath string
 		err := e.view(func(tx *replication.Tx) (err error) {
+			teams, err := drivetree.DeletedFor(tx, entry.ID)
+			if err != nil {
+				return err
+			}
+			isSeenByAll, err := teams.Cover(tx, entry.Drive, entry.Deleted)
+			if err != nil {
+				return err
+			}
+			dir.isHidden = dir.isHidden || !isSeenByAll
 			originalPath, err = drivetree.Path(tx, entry)
 			return err
 		})
@@ -394,12 +408,21 @@ func (e *Export) eachEntry(dir driveDir, folder authz.FileID, fn func(driveDir, 
 func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.Entry, relPath string) error {
 	var versions []filerecords.Version
 	var authors []string
+	isHidden := map[uint32]bool{}
 	err := e.view(func(tx *replication.Tx) (err error) {
 		versions, err = versionsOf(tx, entry)
-		if err != nil {
+		if err != nil || len(versions) == 0 { // it has just been deleted
 			return err
 		}
+		file := filerecords.File{Account: entry.Drive, Newest: versions[len(versions)-1].Number}
 		for _, v := range versions {
+			if v.Number < file.Newest {
+				isSeenByAll, err := filerecords.TeamsOf(tx, file, v).Cover(tx, entry.Drive, v.Created)
+				if err != nil {
+					return err
+				}
+				isHidden[v.Number] = !isSeenByAll
+			}
 			author := cmp.Or(v.By, dir.drive)
 			if e.authorNames[author] == "" {
 				e.authorNames[author] = driveview.DisplayName(tx, author)
@@ -427,7 +450,9 @@ func (e *Export) exportFile(ctx context.Context, dir driveDir, entry drivetree.E
 		}
 		// Versions are listed oldest first, so all but the last are older versions.
 		if i < len(versions)-1 {
-			name = dir.pathIn("versions", relPath, strconv.Itoa(int(v.Number)), entry.Name)
+			versionDir := dir
+			versionDir.isHidden = dir.isHidden || isHidden[v.Number]
+			name = versionDir.pathIn("versions", relPath, strconv.Itoa(int(v.Number)), entry.Name)
 			count = &e.result.Versions
 		}
 		e.countIfClosed(dir)

@@ -94,10 +94,10 @@ func TestRecoveryOfDeletedFilesIsAuditedAndOpensNoLink(t *testing.T) {
 
 	top, _, _ := strings.Cut(done.Files[0].Path, "/")
 	link = share(must.Value[api.DriveEntry](t)(f.drive.Stat(ctx, "", top)).ID)
-	f.wantRejected(api.RestoreFileRequest{File: purged.ID, IncludeDeleted: true}, "revoke that link")
-	must.Value[api.RevokeResponse](t)(f.node.Admin().Revoke(ctx, api.RevokeRequest{Link: link}))
 	f.wantRestored(api.RestoreFileRequest{All: true, IncludeDeleted: true},
 		map[string]string{"Recovered (DATE)/Public/redacted.txt": "same", "Recovered (DATE)/Public/purged.txt": "new"})
+	nodetest.WantServed(t, link+"/Public/redacted.txt", "secret")
+	nodetest.WantServed(t, link+"/Public/purged.txt", nodetest.LinkNotFound)
 
 	nodetest.Eventually(t, "two audit events", func() bool {
 		count := 0

@@ -120,7 +120,7 @@ func TestMoveRevealsNoOlderVersion(t *testing.T) {
 	nodetest.WantEqual(t, "Ann's versions", len(must.Value[api.FileVersions](t)(f.ann.Versions(t.Context(), moved)).Versions), 3)
 	nodetest.WantEqual(t, "Bob's versions", len(must.Value[api.FileVersions](t)(f.bob.Versions(t.Context(), moved)).Versions), 1)
 
-	errs := map[string]error{"delete": f.bob.DeleteVersion(t.Context(), moved, 1)}
+	errs := map[string]error{}
 	_, errs["restore"] = f.bob.Restore(t.Context(), moved, 1)
 	_, errs["copy"] = f.bob.Copy(t.Context(), moved, api.CopyRequest{Name: "a", Version: 1})
 	_, errs["copy step"] = f.bob.BatchUpdate(t.Context(), api.DriveStep{Copy: moved, Name: "b", Version: 1})

@@ -16,6 +16,7 @@ import (
 	"github.com/valise-mail/valise/internal/types/linktypes"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/driveview"
+	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/internal/nodetest"
 	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/replication"
@@ -191,7 +192,7 @@ func (m *model) observeEntry(tx *replication.Tx, s *modelState, user authz.Accou
 		return
 	}
 	for _, v := range f.versions {
-		if driveview.IsVisible(tx, user, r.ID, v) {
+		if filerecords.IsVisible(tx, user, r.ID, v) {
 			s.expose(access{user: user, root: v.Root}, m.groundsOf(tx, s, user, r, drivetree.Read)...)
 		}
 	}

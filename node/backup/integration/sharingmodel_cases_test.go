@@ -38,7 +38,7 @@ func TestSharingCaseRestoredVersionChangesNoMessage(t *testing.T) {
 	step("send again", func() { s.submit(ann, "offer", offer.newest()) })
 	step("restore the draft", func() {
 		must.Value[api.DriveEntry](t)(s.clients[ann].Restore(t.Context(), offer.id, 1))
-		s.write(ann, offer, "draft")
+		s.restoreVersion(ann, offer, content{offer, "draft"})
 	})
 	step("send the draft again", func() { s.submit(ann, "offer", "draft") })
 }
@@ -92,7 +92,7 @@ func TestSharingCaseResumeURLOmitsWithdrawnContent(t *testing.T) {
 	step("download", s.download)
 	step("restore the first version", func() {
 		must.Value[api.DriveEntry](t)(s.clients[ann].Restore(t.Context(), offer.id, 1))
-		s.write(ann, offer, offer.versions[0])
+		s.restoreVersion(ann, offer, content{offer, offer.versions[0]})
 	})
 }
 
@@ -105,7 +105,7 @@ func TestSharingCaseMessageOutlastsItsSentVersion(t *testing.T) {
 	step("send again", func() { s.submit(ann, "offer", offer.newest()) })
 	step("restore the draft", func() {
 		must.Value[api.DriveEntry](t)(s.clients[ann].Restore(t.Context(), offer.id, 1))
-		s.write(ann, offer, "draft")
+		s.restoreVersion(ann, offer, content{offer, "draft"})
 	})
 	step("delete the first version", func() {
 		must.OK(t, s.clients[ann].DeleteVersion(t.Context(), offer.id, 1))

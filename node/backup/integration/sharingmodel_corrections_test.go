@@ -21,14 +21,16 @@ func (s *sharingModel) replaceAttachment() {
 	wrong := s.pickLink(func(f *linkedEntry) bool { return f.link.isMail && f.link.sender.isActive() && !f.entry.isFolder() })
 	l, u := wrong.link, wrong.link.sender
 	name, text := s.newName("right")+".txt", s.newText()
-	stored := s.employee(u).Save(u.home.id, name, text)
-	s.focus = s.add(u.home, name, stored.ID, text)
+	folder := choose(s.model, []*worldEntry{u.home, u.attachments})
+	stored := s.employee(u).Save(folder.id, name, text)
+	s.focus = s.add(folder, name, stored.ID, text)
 	err := s.call(u, "POST links/"+l.id+"/replace", api.Replacement{File: wrong.name, With: stored.ID}, nil)
 	if !s.outcome(!l.isIncoming, err) {
 		return
 	}
 
-	right := &linkedEntry{link: l, entry: s.focus, name: name, sentText: text, pinned: true}
+	right := &linkedEntry{link: l, entry: s.focus, name: name, sentText: text, attached: folder == u.attachments, liveSince: 1}
+	right.pinned, right.hasCause = !right.attached, !right.attached
 	right.path = "/a/" + stored.CID + "/" + tokenOf(l) + "/" + name
 	for _, f := range matching(l.files, func(f *linkedEntry) bool { return f == wrong || f.replacedBy == wrong }) {
 		f.revoked = true
@@ -47,7 +49,7 @@ func (s *sharingModel) requestAccess() {
 		// The world has no times of versions, and a link that has withdrawn its first one serves another, whatever the content.
 		servesLater := func(f *linkedEntry) bool { return s.hasOtherVersion(f) || f.withdrawn && s.followed(f) == f.sentText }
 		isRenewable := s.isExpired(f.link) && !slices.ContainsFunc(f.link.files, servesLater)
-		return (isRenewable || !s.isExpired(f.link) && len(f.link.recipients) > 0) && !slices.ContainsFunc(f.link.files, isFolder)
+		return f.link.addressee != staffList && (isRenewable || !s.isExpired(f.link) && len(f.link.recipients) > 0) && !slices.ContainsFunc(f.link.files, isFolder)
 	}).link
 	guest := s.newName("guest") + "@example.net"
 	tab := nodetest.NewTab(s.T, s.Node)

@@ -94,7 +94,7 @@ func (s *sharingModel) checkShownLinks(u *worldUser, e *worldEntry, shown []api.
 		}
 		want = append(want, fmt.Sprintf(format, s.linkName(l.id), l.isRequest, l.sender == u, l.password != "", len(l.recipients) > 0, l.limit))
 		isOnlyWay := len(l.files) == 1 // a message may have both a file and its folder
-		if changes := s.isLive(f); !e.isFolder() && changes != follows[l.id] && (changes || isOnlyWay) {
+		if changes := s.isLive(f, e); !e.isFolder() && changes != follows[l.id] && (changes || isOnlyWay) {
 			s.T.Errorf("%s serves changes to %s: %t, but the opposite is shown", f, e, changes)
 		}
 	}
@@ -192,8 +192,13 @@ func (s *sharingModel) exposures() map[exposure]bool {
 	all := map[exposure]bool{}
 	for _, e := range s.entries {
 		for _, u := range s.usersWith(mayRead, e) {
-			for _, text := range e.versions {
-				all[exposure{user: u, text: text}] = true
+			if e.isFolder() {
+				continue
+			}
+			for i, number := range s.versionNumbers(e) {
+				if s.seesVersion(u, e, number) {
+					all[exposure{user: u, text: e.versions[i]}] = true
+				}
 			}
 		}
 	}
@@ -218,14 +223,18 @@ func (s *sharingModel) exposures() map[exposure]bool {
 // A previewedAction is the node's forecast for the current step.
 type previewedAction struct {
 	api.AccessAction
-	by     *worldUser
-	change api.AccessChange
-	err    error
-	before map[exposure]bool
+	by      *worldUser
+	change  api.AccessChange
+	err     error
+	before  map[exposure]bool
+	entries map[*worldEntry]bool // that existed before
 }
 
 func (s *sharingModel) preview(u *worldUser, action api.AccessAction) {
-	p := &previewedAction{AccessAction: action, by: u, before: s.exposures()}
+	p := &previewedAction{AccessAction: action, by: u, before: s.exposures(), entries: map[*worldEntry]bool{}}
+	for _, e := range s.entries {
+		p.entries[e] = true
+	}
 	p.err = s.call(u, "POST access/preview", action, &p.change)
 	s.previewed = p
 }
@@ -251,12 +260,38 @@ func (s *sharingModel) checkPreview(p *previewedAction) {
 		return x.file != nil && !after[exposure{link: x.link, visitor: x.visitor, text: x.file.newest()}]
 	})
 
+	s.checkLossesAreTrue(p, after)
 	if p.Copy == nil && p.Steps == nil {
 		return
 	}
 	for x := range after {
 		if x.user != nil && x.user != p.by && !p.before[x] && len(p.change.Gained.Members) == 0 {
 			s.T.Errorf("%s without a warning: %+v", x, p.change)
+		}
+	}
+}
+
+// checkLossesAreTrue checks that a preview which says that members lose what moves does not omit a way in which they still get it.
+func (s *sharingModel) checkLossesAreTrue(p *previewedAction, after map[exposure]bool) {
+	if len(p.Steps) == 0 || p.Steps[0].Move == "" || len(p.change.Lost.Members) == 0 {
+		return
+	}
+	moved := s.entryByID(p.Steps[0].Move)
+	if moved.isFolder() {
+		return
+	}
+	listed := slices.Concat(p.change.Pinned, p.change.Remaining, p.change.Gained.Links)
+	for _, f := range matching(s.linksTo(moved), func(f *linkedEntry) bool { return s.reaches(f, moved) && !f.link.isSlimmed }) {
+		if !slices.ContainsFunc(listed, func(l api.AccessLink) bool { return l.Link == f.link.id }) {
+			s.T.Errorf("members are said to lose access, without a word about %s: %+v", f, p.change)
+		}
+	}
+	for _, e := range matching(s.entries, func(e *worldEntry) bool { return e.trashed && !p.entries[e] }) {
+		for _, u := range s.usersWith(mayRead, e) {
+			isSaidToLose := slices.ContainsFunc(p.change.Lost.Members, func(m api.AccessMember) bool { return u.hasAddress(m.Address) })
+			if isSaidToLose && after[exposure{user: u, text: moved.newest()}] {
+				s.T.Errorf("%s is said to lose access, but reads the copy in the trash: %+v", u, p.change)
+			}
 		}
 	}
 }

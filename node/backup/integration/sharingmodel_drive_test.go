@@ -84,18 +84,37 @@ func (s *sharingModel) pickFileOf(needed permission) (*worldEntry, *worldUser, a
 
 // write records a save that has succeeded.
 func (s *sharingModel) write(u *worldUser, e *worldEntry, text string) {
-	if e.newest() == text {
+	s.record(e, newVersion{by: u, content: content{e, text}})
+}
+
+// restoreVersion records that old content has become a file's newest version.
+func (s *sharingModel) restoreVersion(u *worldUser, e *worldEntry, old content) {
+	s.record(e, newVersion{by: u, content: old, isOld: true})
+}
+
+func (s *sharingModel) record(e *worldEntry, v newVersion) {
+	if e.newest() == v.content.text {
 		return
 	}
 	saved := *e
-	saved.versions = append(slices.Clone(e.versions), text)
-	var earlier uint32
+	saved.versions = append(slices.Clone(e.versions), v.content.text)
 	for i, number := range s.versionNumbers(&saved)[:len(e.versions)] {
-		if e.versions[i] == text {
-			earlier = number
+		v.replaces = number
+		if e.versions[i] == v.content.text {
+			v.earlier = number
 		}
 	}
-	s.addVersion(u, e, text, earlier)
+	s.addVersion(e, v)
+}
+
+// lastNumberOf returns the number of a file's last version with a text.
+func (s *sharingModel) lastNumberOf(e *worldEntry, text string) (last uint32) {
+	for i, number := range s.versionNumbers(e) {
+		if e.versions[i] == text {
+			last = number
+		}
+	}
+	return last
 }
 
 func (s *sharingModel) save() { s.saveTo(s.pickEntry((*worldEntry).isLiveFile), mayRead) }
@@ -176,7 +195,7 @@ func (s *sharingModel) revert() {
 	number := s.versionNumbers(e)[index]
 	_, err := s.clients[u].Restore(s.T.Context(), e.id, number)
 	if s.outcome(s.right(u, e) >= mayWrite && s.seesVersion(u, e, number), err) {
-		s.write(u, e, e.versions[index])
+		s.restoreVersion(u, e, content{e, e.versions[index]})
 	}
 }
 
@@ -203,7 +222,7 @@ func (s *sharingModel) saveAndRewind() {
 	previous := e.newest()
 	s.write(u, e, text)
 	must.Value[api.RewindResult](s.T)(s.clients[u].Rewind(s.T.Context(), seen.Parent, before))
-	s.write(u, e, previous)
+	s.restoreVersion(u, e, content{e, previous})
 }
 
 // apply runs a step that needs write access to all of e, and reports whether the user has that.
@@ -215,7 +234,7 @@ func (s *sharingModel) apply(u *worldUser, e *worldEntry, step api.DriveStep) bo
 		return s.outcome(s.driveRight(u, e) >= mayWrite, err)
 	}
 	if step.Undelete != "" {
-		return s.outcome(min(s.driveRight(u, e), s.driveRight(u, e.container())) >= mayWrite, err)
+		return s.outcome(min(s.driveRight(u, e), s.driveRight(u, e.container())) >= mayWrite && s.seesDeleted(u, e), err)
 	}
 	return s.outcome(s.rightToRemove(u, e) >= mayWrite, err)
 }
@@ -232,6 +251,7 @@ func (s *sharingModel) moveInDrive() {
 func (s *sharingModel) moveEntry(e *worldEntry) {
 	to := s.pickDestination(func(to *worldEntry) bool { return to.drive() == e.container() && to != e.parent && !to.isWithin(e) })
 	if s.apply(s.pickActor(mayWrite, e), e, api.DriveStep{Move: e.id, In: to.id, Name: s.newName("moved")}) {
+		s.noteOffersBeforeMove(e)
 		e.parent = to
 		s.pinMailed(e)
 		s.markIfLikeUpload(e)
@@ -312,7 +332,9 @@ func (s *sharingModel) trashEntry(e *worldEntry) {
 	if e.nested && s.hasOwnEntry(u, e) { // the user would only leave it
 		panic(errNothingToChoose)
 	}
-	e.trashed = s.apply(u, e, api.DriveStep{Delete: e.id})
+	if s.apply(u, e, api.DriveStep{Delete: e.id}) {
+		s.putInTrash(e)
+	}
 }
 
 func isInTrash(e *worldEntry) bool { return e.trashed }
@@ -327,6 +349,7 @@ func (s *sharingModel) takeFromTrash() {
 	if !e.parent.isLive() {
 		e.parent = e.container()
 	}
+	s.comeBack(e, e.current(), false)
 }
 
 func (s *sharingModel) deletePermanently() {

@@ -9,7 +9,7 @@ import (
 
 // forwardOf returns the link that a visitor gets, or nil if they cannot ask for one.
 func (w *world) forwardOf(l *worldLink, guest string) *worldLink {
-	forward := &worldLink{sender: l.sender, source: l, isRenewal: w.isExpired(l), recipients: []string{guest}, linkSettings: l.linkSettings}
+	forward := &worldLink{world: w, sender: l.sender, source: l, isRenewal: w.isExpired(l), recipients: []string{guest}, linkSettings: l.linkSettings}
 	forward.uploadLimit = 0
 	if forward.isRenewal {
 		forward.expires = w.now.AddDate(0, 0, 30)
@@ -30,7 +30,7 @@ func (w *world) forwardOf(l *worldLink, guest string) *worldLink {
 			hasSentVersion: text == f.sentText && !f.withdrawn,
 		})
 	}
-	if len(forward.files) == 0 || !l.sender.isActive() {
+	if len(forward.files) == 0 || !l.sender.isActive() { // there is no system sender for a leaver's codes
 		return nil
 	}
 	return forward

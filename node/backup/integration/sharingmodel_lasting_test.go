@@ -70,7 +70,7 @@ func (s *sharingModel) slim(u *worldUser, name, text string) *worldEntry {
 	defer replacement.Close()
 	urls := linkURL.FindAllString(string(must.Value[[]byte](s.T)(io.ReadAll(quotedprintable.NewReader(replacement)))), -1)
 
-	l := s.trackAttachment(u, api.Terms{To: []string{u.address}, Pinned: true}, urls, name, text)
+	l := s.trackAttachment(u, api.Terms{To: []string{u.address}, Pinned: true}, nil, urls, name, text)
 	l.isSlimmed = true
 	l.hasOriginal = true
 	l.addressee = u.address
@@ -94,7 +94,10 @@ func TestSharingCaseFiledMailLastsForYears(t *testing.T) {
 	}
 	step("years pass", s.letYearsPass)
 	step("withdraw the version", s.withdrawFromMessage)
-	step("delete", func() { filed.trashed = s.apply(bob, filed, api.DriveStep{Delete: filed.id}) })
+	step("delete", func() {
+		s.apply(bob, filed, api.DriveStep{Delete: filed.id})
+		s.putInTrash(filed)
+	})
 	step("years pass", s.letYearsPass)
 	step("restore from the trash", func() { filed.trashed = !s.apply(bob, filed, api.DriveStep{Undelete: filed.id}) })
 	step("withdraw the file", s.withdrawFromMessage)

@@ -94,7 +94,7 @@ func (s *sharingModel) pickTerms(hasFolder bool) (terms api.Terms) {
 
 func (s *sharingModel) newLink(u *worldUser, terms api.Terms) *worldLink {
 	l := &worldLink{
-		sender: u, isRequest: terms.FileRequest, recipients: terms.To, allowsResharing: terms.Reshare,
+		world: &s.world, sender: u, isRequest: terms.FileRequest, recipients: terms.To, allowsResharing: terms.Reshare,
 		linkSettings: linkSettings{password: terms.Password, limit: terms.Downloads},
 	}
 	if terms.FileRequest || terms.AllowReply {
@@ -110,7 +110,7 @@ func (s *sharingModel) newLink(u *worldUser, terms api.Terms) *worldLink {
 }
 
 // track adds a link to the world. It has one URL for each entry.
-func (s *sharingModel) track(u *worldUser, terms api.Terms, isMail bool, urls []string, entries ...*worldEntry) *worldLink {
+func (s *sharingModel) track(u *worldUser, terms api.Terms, isMail bool, people []string, urls []string, entries ...*worldEntry) *worldLink {
 	details := s.describe(u, urls[0])
 	l := s.newLink(u, terms)
 	l.name = s.newName("link")
@@ -121,15 +121,18 @@ func (s *sharingModel) track(u *worldUser, terms api.Terms, isMail bool, urls []
 			f.sentText = e.newest()
 			f.newest = terms.Newest
 			f.follow(slices.Max(s.versionNumbers(e)))
-			f.pinned = terms.Pinned || !isMail && !terms.Newest && othersCanEdit(u, e)
+			f.pinned = terms.Pinned || people == nil && !terms.Newest && othersCanEdit(u, e)
 		}
 		l.files = append(l.files, f)
 	}
 	s.note("->", l)
 	s.sent = append(s.sent, l)
-	l.isMail = isMail
-	for _, f := range matching(l.files, func(f *linkedEntry) bool { return isMail && !f.entry.isFolder() }) {
+	l.isMail, l.people = isMail, strings.Join(people, " ")
+	for _, f := range matching(l.files, func(f *linkedEntry) bool { return l.people != "" && !f.entry.isFolder() }) {
 		f.attached = f.entry.parent == u.attachments
+		if !f.attached && !f.newest && !terms.Pinned { // rule 4: other links keep the version that was sent
+			f.pinned, f.hasCause = true, true
+		}
 		s.pinMailed(f.entry)
 	}
 	return l
@@ -193,7 +196,7 @@ func (s *sharingModel) copyLink() {
 	if shared.Links[0].Reused || !allowed || hasRestricted || slices.ContainsFunc(own, isCurrent) {
 		s.T.Errorf("the copied link is none of %s", own)
 	}
-	s.track(u, terms, false, []string{shared.Links[0].Link}, e)
+	s.track(u, terms, false, nil, []string{shared.Links[0].Link}, e)
 }
 
 func (s *sharingModel) requestFiles() {
@@ -212,7 +215,7 @@ func (s *sharingModel) share(u *worldUser, e *worldEntry, terms api.Terms) {
 	granted, allowed := s.underPolicy(u, terms)
 	allowed = allowed && (terms.FileRequest || s.mayLinkOutsiders(u, e))
 	if s.outcome(allowed && s.mayLink(u, e), s.call(u, "POST files/"+e.id+"/links", terms, &shared)) {
-		s.track(u, granted, false, []string{shared.Links[0].Link}, e)
+		s.track(u, granted, false, terms.To, []string{shared.Links[0].Link}, e)
 	}
 }
 
@@ -242,7 +245,7 @@ func (s *sharingModel) compose(u *worldUser, terms api.Terms, first, second *wor
 	if len(urls) != 2 {
 		s.T.Fatalf("the message's link lists %q, want two files", list)
 	}
-	s.track(u, terms, true, urls, first, second)
+	s.track(u, terms, true, customers, urls, first, second)
 }
 
 var linkURL = regexp.MustCompile(`http://[^/\s]+/[am]/[^\s<>"]+`)
@@ -270,10 +273,14 @@ func (s *sharingModel) sendAttachmentAgain() {
 	s.submit(f.link.sender, f.name, pickNoted(s, []string{f.sentText, f.entry.newest()}))
 }
 
-// submit sends a message over SMTP.
+// submit sends a message to a customer.
 func (s *sharingModel) submit(u *worldUser, name, text string) {
+	s.submitTo(u, choose(s.model, customers), name, text)
+}
+
+// submitTo sends a message over SMTP.
+func (s *sharingModel) submitTo(u *worldUser, to, name, text string) {
 	subject := s.newName("message")
-	to := choose(s.model, customers)
 	message := fmt.Sprintf("From: %s\nTo: %s\nSubject: [link] %s\nMessage-ID: <%[3]s@example.org>\nMIME-Version: 1.0\n"+
 		"Content-Type: multipart/mixed; boundary=x\n\n--x\n\nHello\n--x\n"+
 		"Content-Type: application/octet-stream; name=%q\n\n%s\n--x--\n", u.address, to, subject, name, text)
@@ -282,7 +289,12 @@ func (s *sharingModel) submit(u *worldUser, name, text string) {
 	must.OK(s.T, smtp.SendMail(s.Node.Addrs.SMTP, auth, u.address, []string{to}, []byte(message)))
 
 	terms, _ := s.underPolicy(u, api.Terms{}, to) // verification also replaces a required password
-	l := s.trackAttachment(u, terms, s.urlsInMail(subject), name, text)
+	isInternal := !slices.Contains(customers, to)
+	if isInternal {
+		terms.To = []string{to}
+	}
+	l := s.trackAttachment(u, terms, []string{to}, s.urlsInMail(subject), name, text)
+	l.isInternal = isInternal
 	l.expiryInURL = l.expires
 	l.hasOriginal = true
 	l.addressee = to
@@ -306,11 +318,11 @@ func (s *sharingModel) receiveAttachment() {
 	stored := must.Value[mailgw.StoredAttachment](s.T)(publisher.Put(s.T.Context(), attachment, strings.NewReader(text)))
 	must.OK(s.T, stored.Durable())
 	granted := must.Value[mailgw.Links](s.T)(publisher.Grant(s.T.Context(), message, []mailgw.StoredAttachment{stored}))
-	s.trackAttachment(u, api.Terms{To: message.Recipients}, granted.Files, name, text).isIncoming = true // the policy does not apply
+	s.trackAttachment(u, api.Terms{To: message.Recipients}, []string{"from " + customers[0], u.address}, granted.Files, name, text).isIncoming = true // the policy does not apply
 }
 
 // trackAttachment lets the node reuse a file, if that gives no colleague access to the new attachment.
-func (s *sharingModel) trackAttachment(u *worldUser, terms api.Terms, urls []string, name, text string) *worldLink {
+func (s *sharingModel) trackAttachment(u *worldUser, terms api.Terms, people, urls []string, name, text string) *worldLink {
 	id := s.describe(u, urls[0]).Files[0].File
 	e := s.entryByID(id)
 	if e == nil {
@@ -320,7 +332,7 @@ func (s *sharingModel) trackAttachment(u *worldUser, terms api.Terms, urls []str
 		s.T.Errorf("the message reuses %s, which has the versions %q and the members %v", e, e.versions, e.members)
 	}
 	s.note(name)
-	l := s.track(u, terms, !terms.Pinned, urls, e) // only a slimmed message is pinned
+	l := s.track(u, terms, !terms.Pinned, people, urls, e) // only a slimmed message is pinned
 	l.files[0].attached = true
 	s.focus = e
 	return l
@@ -384,11 +396,11 @@ func (s *sharingModel) replaceForAudience(f *linkedEntry, text string) {
 	e, isKept := f.entry, f.hasCause
 	isDirect := !isAttached(f)
 	if isKept {
-		isDirect = !f.link.isMail
+		isDirect = f.link.people == ""
 	}
 	moved := matching(s.linksTo(e), func(other *linkedEntry) bool {
 		if isKept {
-			return other.origin() != f && (f.link.isMail || other.origin().link.isMail)
+			return other.origin() != f && (f.link.people != "" || other.origin().link.people != "")
 		}
 		return !sameAudience(f, other)
 	})
@@ -445,7 +457,10 @@ func (s *sharingModel) separate(moved []*linkedEntry, hasNewVersion bool) {
 		func(tx *replication.Tx) ([]string, error) { return s.storedVersions(tx, source), nil })})
 	for i, text := range source.versions {
 		if j := slices.Index(fork.versions, text); j >= 0 {
-			fork.privateTo[uint32(j+1)], fork.sharedIn[uint32(j+1)] = source.privateTo[numbers[i]], source.sharedIn[numbers[i]]
+			delete(fork.hadBy, uint32(j+1))
+			if teams, wasReplaced := source.hadBy[numbers[i]]; wasReplaced {
+				fork.hadBy[uint32(j+1)] = teams
+			}
 		}
 	}
 }
@@ -454,7 +469,7 @@ func (s *sharingModel) separate(moved []*linkedEntry, hasNewVersion bool) {
 func (s *sharingModel) download() {
 	limited := !s.oneIn(3)
 	f := s.pickLink(func(f *linkedEntry) bool {
-		return s.isOpen(f) && !f.link.isRequest && !f.link.reassigned && (f.link.limit > 0 || !limited && !f.link.admits(visitor{}))
+		return s.isOpen(f) && !f.link.isRequest && f.link.admits(f.link.intendedVisitor()) && (f.link.limit > 0 || !limited && !f.link.admits(visitor{}))
 	})
 	resume := resumeURL{from: f, by: f.link.intendedVisitor()}
 	target := f.path
@@ -619,7 +634,7 @@ func (s *sharingModel) revokeOne() {
 }
 
 func (s *sharingModel) removeRecipient() {
-	l := s.pickLink(func(f *linkedEntry) bool { return len(f.link.recipients) > 0 }).link
+	l := s.pickLink(func(f *linkedEntry) bool { return len(f.link.recipients) > 0 && f.link.addressee != staffList }).link
 	removed := pickNoted(s, l.recipients)
 	must.OK(s.T, s.revoke(api.RevokeRequest{Link: l.id, Recipient: removed}))
 	if l.revoked = len(l.recipients) == 1; !l.revoked {

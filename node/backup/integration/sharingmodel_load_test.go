@@ -22,21 +22,33 @@ type snapshot struct {
 	entries map[*worldEntry]worldEntry
 	links   map[*worldLink]worldLink
 	linked  map[*linkedEntry]linkedEntry
+
+	// Of each live file: its drive, its teams, and the folder links that offer it.
+	driveOf  map[*worldEntry]*worldEntry
+	teamsOf  map[*worldEntry][]*worldEntry
+	offering map[*worldEntry][]*linkedEntry
 }
 
 func (w *world) snapshot() *snapshot {
-	s := &snapshot{map[*worldUser]worldUser{}, map[*worldEntry]worldEntry{}, map[*worldLink]worldLink{}, map[*linkedEntry]linkedEntry{}}
+	s := &snapshot{
+		users: map[*worldUser]worldUser{}, entries: map[*worldEntry]worldEntry{},
+		links: map[*worldLink]worldLink{}, linked: map[*linkedEntry]linkedEntry{},
+		driveOf: map[*worldEntry]*worldEntry{}, teamsOf: map[*worldEntry][]*worldEntry{}, offering: map[*worldEntry][]*linkedEntry{},
+	}
 	for _, u := range w.people {
 		s.users[u] = *u
 	}
 	for _, e := range w.entries {
 		copied := *e
 		copied.versions = slices.Clone(e.versions)
-		copied.privateTo = maps.Clone(e.privateTo)
-		copied.sharedIn = maps.Clone(e.sharedIn)
+		copied.hadBy = maps.Clone(e.hadBy)
 		copied.memberSince = maps.Clone(e.memberSince)
 		copied.mountedIn = maps.Clone(e.mountedIn)
 		s.entries[e] = copied
+		if e.isLiveFile() {
+			s.driveOf[e], s.teamsOf[e] = e.drive(), e.sources()
+			s.offering[e] = matching(w.folderLinksAround(e), func(f *linkedEntry) bool { return w.offersNow(f, e) })
+		}
 	}
 	for _, f := range w.linkedEntries() {
 		s.links[f.link] = *f.link
@@ -61,6 +73,11 @@ func (s *sharingModel) loadWorld() {
 		}
 		return nil, nil
 	})
+	for e, saved := range s.backup.entries {
+		if !e.deleted && !e.isFolder() && e.newest() != saved.newest() { // the restore has repeated the deletion of its newest version
+			s.comeBack(e, e.current(), false)
+		}
+	}
 	for _, u := range s.activeUsers() {
 		s.connect(u)
 	}
@@ -94,6 +111,14 @@ func (s *sharingModel) loadEntry(tx *replication.Tx, tree *modelState, e *worldE
 		return
 	}
 
+	s.loadMembers(tx, e)
+	if !e.isFolder() {
+		e.versions = s.storedVersions(tx, e)
+	}
+}
+
+func (s *sharingModel) loadMembers(tx *replication.Tx, e *worldEntry) {
+	id := authz.FileID(e.id)
 	grantees := must.Value[[]drivetree.Grantee](s.T)(drivetree.FileGrantees(tx, id))
 	if e.isSharedFolder() {
 		grantees = must.Value[[]drivetree.Grantee](s.T)(drivetree.Grantees(tx, authz.AccountID(id)))
@@ -106,9 +131,6 @@ func (s *sharingModel) loadEntry(tx *replication.Tx, tree *modelState, e *worldE
 			member = matching(s.people, func(u *worldUser) bool { return u.id == string(grantee.Account) })[0]
 		}
 		e.members[member] = parsePermission(grantee.Right.String())
-	}
-	if !e.isFolder() {
-		e.versions = s.storedVersions(tx, e)
 	}
 }
 
@@ -157,7 +179,7 @@ func (s *sharingModel) loadLink(tx *replication.Tx, l *worldLink) {
 		return
 	}
 	g := s.storedGrant(tx, l)
-	l.sender = before.sender
+	l.sender, l.hasOriginal = before.sender, before.hasOriginal
 	l.files = before.files
 	l.revoked = l.revoked || !g.RevokedAt.IsZero() || len(g.Files) == 0
 	l.linkSettings = linkSettings{expires: g.Expires, limit: int(g.MaxDownloads), uploadLimit: g.MaxUploadBytes}

@@ -42,14 +42,11 @@ func (s *sharingModel) moveAcross(u *worldUser, e, to *worldEntry, name string) 
 
 	// A restricted folder takes its members along, so nothing changes inside it.
 	affected := matching(s.subtree(e), func(inner *worldEntry) bool { return slices.Contains(inner.sources(), from) })
-	isAlone := !slices.ContainsFunc(from.sources(), func(d *worldEntry) bool {
-		return slices.ContainsFunc(slices.Collect(maps.Keys(d.members)), func(m *worldUser) bool { return m != u && d.members[m] > mayNothing })
-	})
-	hides := dest.owner == nil && (from.owner != nil || isAlone || leavesRestriction(from, dest))
 	leavesTeam := from.outermost() != dest.outermost()
 	leavesCopies := leavesTeam && s.driveRight(u, from) < mayManage
+	s.noteOffersBeforeMove(e)
 	s.closeFolderLinks(affected, from, dest)
-	if leavesTeam || hides {
+	if leavesTeam || leavesRestriction(from, dest) {
 		for _, inner := range s.entries {
 			if inner.trashed && inner.parent.isWithin(e) && slices.Contains(inner.parent.sources(), from) ||
 				inner.trashed && inner.container().nested && slices.Contains(affected, inner.container()) {
@@ -71,7 +68,9 @@ func (s *sharingModel) moveAcross(u *worldUser, e, to *worldEntry, name string) 
 		inner.mountedIn[u], inner.parent, inner.nested, inner.restricted = inner.parent, nil, false, false
 	}
 	for _, file := range matching(affected, (*worldEntry).isLiveFile) {
-		s.markHistory(u, file, from, dest, hides)
+		if leavesTeam {
+			file.broughtBy, file.broughtVersion = u, slices.Max(s.versionNumbers(file))
+		}
 		delete(file.members, file.drive().owner)
 		if leavesRestriction(dest, from) {
 			s.endSharesOfOthers(file)
@@ -79,19 +78,6 @@ func (s *sharingModel) moveAcross(u *worldUser, e, to *worldEntry, name string) 
 	}
 	s.pinMailed(e)
 	s.markIfLikeUpload(e)
-}
-
-// markHistory hides a file's earlier versions from those who gain access.
-func (s *sharingModel) markHistory(u *worldUser, file, from, dest *worldEntry, hides bool) {
-	numbers := s.versionNumbers(file)
-	for _, number := range matching(numbers, func(n uint32) bool { return file.privateTo[n] == nil }) {
-		if from.owner == nil && (file.sharedIn[number] == nil || !leavesRestriction(from, dest)) {
-			file.sharedIn[number] = from
-		}
-		if hides && number < slices.Max(numbers) {
-			file.privateTo[number] = u
-		}
-	}
 }
 
 func (s *sharingModel) closeFolderLinks(moved []*worldEntry, from, dest *worldEntry) {
@@ -102,10 +88,13 @@ func (s *sharingModel) closeFolderLinks(moved []*worldEntry, from, dest *worldEn
 	}
 }
 
-// hasOtherAuthor reads the authors of a file's versions from the node.
+// hasOtherAuthor reads the authors of a file's versions from the node. What a user has just brought does not count.
 func (s *sharingModel) hasOtherAuthor(u *worldUser, e *worldEntry) bool {
 	return nodetest.ReadLedger(s.T, s.Node, func(tx *replication.Tx) (bool, error) {
 		for v, err := range filerecords.Versions(tx, authz.FileID(e.id)) {
+			if e.broughtBy == u && v.Number <= e.broughtVersion {
+				continue
+			}
 			if err != nil || string(drivetree.CurrentAccount(tx, v.By)) != u.id {
 				return true, err
 			}
@@ -128,7 +117,7 @@ func (s *sharingModel) addLeftovers(u *worldUser, moved *worldEntry, want []*wor
 				continue
 			}
 			copied := s.add(parent, stored.Name, string(stored.ID))
-			copied.trashed = folder == drivetree.Trash
+			copied.trashed, copied.deletedFor = folder == drivetree.Trash, moved.container().sources()
 			copied.versions = s.storedVersions(tx, copied)
 			visit(tx, stored.ID, copied)
 			if stored.Folder {
@@ -140,7 +129,8 @@ func (s *sharingModel) addLeftovers(u *worldUser, moved *worldEntry, want []*wor
 			if i < 0 {
 				s.T.Fatalf("the move has left %s with the versions %q", copied, copied.versions)
 			}
-			copied.privateTo, copied.sharedIn, copied.receivedIn = maps.Clone(want[i].privateTo), maps.Clone(want[i].sharedIn), want[i].receivedIn
+			copied.hadBy, copied.receivedIn = maps.Clone(want[i].hadBy), want[i].receivedIn
+			s.copyOffers(want[i], copied)
 			want = slices.Delete(want, i, i+1)
 		}
 	}

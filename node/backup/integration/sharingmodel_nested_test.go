@@ -118,16 +118,7 @@ func (s *sharingModel) probeHidden() {
 
 // probeArchiveAs checks that a user's ZIP file of a folder has exactly the files that they see in it.
 func (s *sharingModel) probeArchiveAs(u *worldUser, folder *worldEntry) {
-	var got, want []string
-	for _, e := range matching(s.subtree(folder), (*worldEntry).isLiveFile) {
-		isSeen := true
-		for above := e; above != folder; above = above.parent {
-			isSeen = isSeen && s.driveRight(u, above) >= mayRead
-		}
-		if isSeen {
-			want = append(want, e.newest())
-		}
-	}
+	var got []string
 	_, body := s.getAs(u, "zip?id="+folder.id)
 	archive := must.Value[*zip.Reader](s.T)(zip.NewReader(strings.NewReader(body), int64(len(body))))
 	for _, file := range archive.File {
@@ -136,10 +127,24 @@ func (s *sharingModel) probeArchiveAs(u *worldUser, folder *worldEntry) {
 		}
 	}
 	slices.Sort(got)
-	slices.Sort(want)
-	if !slices.Equal(got, want) {
+	if want := s.textsSeenIn(u, folder); !slices.Equal(got, want) {
 		s.T.Errorf("the ZIP file of %s has %q for %s, want %q", folder, got, u, want)
 	}
+}
+
+// textsSeenIn returns the sorted contents of the files that a user sees in a folder.
+func (w *world) textsSeenIn(u *worldUser, folder *worldEntry) (texts []string) {
+	for _, e := range matching(w.subtree(folder), (*worldEntry).isLiveFile) {
+		isSeen := true
+		for above := e; above != folder; above = above.parent {
+			isSeen = isSeen && w.driveRight(u, above) >= mayRead
+		}
+		if isSeen {
+			texts = append(texts, e.newest())
+		}
+	}
+	slices.Sort(texts)
+	return texts
 }
 
 func (s *sharingModel) getAs(u *worldUser, path string) (*http.Response, string) {

@@ -173,6 +173,11 @@ func (s *sharingModel) probeForms(l *worldLink) {
 func (s *sharingModel) visitorsOf(l *worldLink) (visitors []visitor) {
 	addresses := []string{""}
 	if len(l.recipients) > 0 {
+		if l.isInternal { // a reply may add any colleague
+			for _, u := range matching(s.people, func(u *worldUser) bool { return u != l.sender && !l.sender.hasAddress(u.address) }) {
+				addresses = append(addresses, u.address)
+			}
+		}
 		addresses = slices.Compact(slices.Sorted(slices.Values(slices.Concat(addresses, customers, l.recipients))))
 	}
 	for _, password := range append([]string{""}, s.kept.passwords[l.id]...) {
@@ -233,10 +238,12 @@ func (s *sharingModel) probeSearch() {
 
 func (s *sharingModel) probeAsUsers(e *worldEntry) {
 	for _, u := range s.people {
-		r := s.newRequest(http.MethodGet, "http://"+s.Node.Addrs.App+"/api/v1/files/"+e.id, "")
-		r.Header.Set("Authorization", "Bearer "+s.clients[u].Token)
-		got, want := contentOf(s.roundTrip(r)), ""
-		if s.right(u, e) >= mayRead && (e.isLive() || got != "") { // members of a drive may read its trash
+		path := "files/" + e.id
+		if !e.isLive() && !e.deleted {
+			path += fmt.Sprint("/versions/", slices.Max(s.versionNumbers(e)))
+		}
+		got, want := contentOf(s.getAs(u, path)), ""
+		if s.right(u, e) >= mayRead {
 			want = e.newest()
 		}
 		if got != want {
@@ -258,6 +265,11 @@ func (s *sharingModel) probeVersions(u *worldUser, e *worldEntry) {
 	}
 	if want := matching(s.versionNumbers(e), func(number uint32) bool { return s.seesVersion(u, e, number) }); !slices.Equal(got, want) {
 		s.T.Errorf("%s sees the versions %d of %s, want %d", u, got, e, want)
+	}
+	for _, number := range matching(s.versionNumbers(e), func(number uint32) bool { return !slices.Contains(got, number) }) {
+		if text := contentOf(s.getAs(u, fmt.Sprint("files/", e.id, "/versions/", number))); text != "" {
+			s.T.Errorf("%s reads %q from the hidden version %d of %s", u, text, number, e)
+		}
 	}
 }
 

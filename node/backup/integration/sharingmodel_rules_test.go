@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -99,9 +100,12 @@ type worldEntry struct {
 	leftFolder *worldEntry
 
 	receivedIn *worldEntry // the folder to which an outsider uploaded it
-	// By the number of a version: who has shared or moved the file after it was replaced, and a shared folder that has had it.
-	privateTo map[uint32]*worldUser
-	sharedIn  map[uint32]*worldEntry
+	// The drives whose own members could open each version when it was replaced, by its number, and the entry when it was deleted.
+	hadBy      map[uint32][]*worldEntry
+	deletedFor []*worldEntry
+	// The last user who has moved the file into its outermost drive, and its newest version then.
+	broughtBy      *worldUser
+	broughtVersion uint32
 	// The number of a file's newest version when each of its members was added.
 	memberSince map[*worldUser]uint32
 
@@ -167,9 +171,12 @@ func (e *worldEntry) isWithin(folder *worldEntry) bool {
 // A worldLink is a link, the links of a message, or a file request.
 type worldLink struct {
 	name, id    string
+	world       *world
 	sender      *worldUser
 	files       []*linkedEntry
 	isMail      bool
+	people      string // to whom it was mailed or given; empty for an open link
+	isInternal  bool   // it was mailed only to colleagues
 	isRequest   bool
 	isIncoming  bool
 	isSlimmed   bool // it replaces the attachments of a message in its sender's own mailbox
@@ -187,7 +194,7 @@ type worldLink struct {
 	allowsResharing bool
 	expiryInURL     time.Time // no edit can extend the link beyond it
 	uploaded        int64     // bytes
-	reassigned      bool      // its recipient's address has passed to a successor
+	reassigned      []string  // the addresses that have passed to a successor since
 }
 
 // linkSettings are the properties of a link that its owner can edit.
@@ -253,6 +260,10 @@ type linkedEntry struct {
 	wasUpdated bool
 	liveSince  uint32      // the number of the first version that it has followed
 	editors    *worldEntry // the outermost drive whose other editors its owner has accepted
+
+	// Of a link to a folder: what it has offered, and what it serves instead of the entries that have come back.
+	offered  map[content]bool
+	withheld map[*worldEntry]string
 }
 
 func (f *linkedEntry) String() string { return f.link.name + " to " + f.entry.String() }
@@ -263,9 +274,20 @@ func (f *linkedEntry) isUsedUp() bool {
 // A visitor has a link's URL, and may know a password and have verified an address.
 type visitor struct{ password, address string }
 
+// admits states rule 3: a link for named people opens only for them. An internal address without an account stands for all colleagues.
 func (l *worldLink) admits(v visitor) bool {
-	knowsPassword := l.password == "" || l.password == v.password
-	return knowsPassword && !l.reassigned && (len(l.recipients) == 0 || slices.Contains(l.recipients, v.address))
+	if l.password != "" && l.password != v.password {
+		return false
+	}
+	if len(l.recipients) == 0 {
+		return true
+	}
+	users := matching(l.world.people, func(u *worldUser) bool { return u.hasAddress(v.address) && !u.home.deleted })
+	if len(users) > 0 && !users[len(users)-1].isActive() {
+		return false
+	}
+	isForAll := slices.Contains(l.recipients, staffList) && strings.HasSuffix(v.address, "@example.org")
+	return !slices.Contains(l.reassigned, v.address) && (isForAll || slices.Contains(l.recipients, v.address))
 }
 
 // intendedVisitor returns a visitor whom the link admits.
@@ -300,6 +322,9 @@ func (w *world) driveRight(u *worldUser, e *worldEntry) permission {
 
 // rightToRemove returns the lowest permission of a user in the drives that moving or deleting e affects.
 func (w *world) rightToRemove(u *worldUser, e *worldEntry) permission {
+	if !w.seesDeleted(u, e) {
+		return mayNothing
+	}
 	right := w.driveRight(u, e.container())
 	for _, inner := range w.nestedWithin(e) {
 		right = min(right, w.driveRight(u, inner))
@@ -319,13 +344,13 @@ func (w *world) hasOwnEntry(u *worldUser, e *worldEntry) bool {
 // isReachable is false for a nested folder in the trash, unless the user can open that trash.
 func (w *world) isReachable(u *worldUser, e *worldEntry) bool {
 	d := e.drive()
-	return w.driveRight(u, e) >= mayRead && (!d.nested || d.isLive() || w.isReachable(u, d.parent))
+	return w.driveRight(u, e) >= mayRead && w.seesDeleted(u, e) && (!d.nested || d.isLive() || w.isReachable(u, d.parent))
 }
 
-// right also counts the members of a single file, who lose it while it is in the trash.
+// right states rule 1. It also counts the members of a single file, who lose it while it is in the trash.
 func (w *world) right(u *worldUser, e *worldEntry) permission {
 	switch {
-	case !u.isActive():
+	case !u.isActive() || !w.seesDeleted(u, e):
 		return mayNothing
 	case e.isLiveFile():
 		return max(w.driveRight(u, e), w.membership(u, e))
@@ -349,7 +374,9 @@ func (w *world) mayLinkOutsiders(u *worldUser, e *worldEntry) bool {
 // isForbidden exempts the links that only users can open, and those that serve nothing.
 func (w *world) isForbidden(f *linkedEntry) bool {
 	l := f.link
-	return !l.isIncoming && !l.isSlimmed && !l.isRequest && !w.mayLinkOutsiders(l.sender, f.entry)
+	isUser := func(u *worldUser) bool { return u.hasAddress(l.addressee) && !u.home.deleted }
+	isForColleagues := l.isInternal && (l.addressee == staffList || slices.ContainsFunc(w.people, isUser))
+	return !l.isIncoming && !l.isSlimmed && !l.isRequest && !isForColleagues && !w.mayLinkOutsiders(l.sender, f.entry)
 }
 
 func (w *world) isExpired(l *worldLink) bool { return !l.expires.IsZero() && !l.expires.After(w.now) }
@@ -387,8 +414,11 @@ func (w *world) followed(f *linkedEntry) string {
 	return f.entry.newest()
 }
 
-// isLive reports whether its owner's next write would reach a link's visitors.
-func (w *world) isLive(f *linkedEntry) bool { return !f.pinned && w.mayLink(f.link.sender, f.entry) }
+// isLive reports whether its owner's next write to a file would reach a link's visitors.
+func (w *world) isLive(f *linkedEntry, e *worldEntry) bool {
+	_, isWithheld := f.withheld[e]
+	return !f.pinned && !isWithheld && w.mayLink(f.link.sender, f.entry)
+}
 
 // offered returns the content that a link to a file offers by default or as the version that was sent, or "".
 func (w *world) offered(f *linkedEntry, asSent bool) string {
@@ -406,15 +436,32 @@ func (w *world) reaches(f *linkedEntry, e *worldEntry) bool {
 	return w.isOpen(f) && f.covers(e)
 }
 
-func (f *linkedEntry) covers(e *worldEntry) bool {
-	if f.link.isRequest || !e.isLive() || !e.isWithin(f.entry) {
+// isAbove reports whether e lies in a link's folder, and not in a restricted subfolder.
+func (f *linkedEntry) isAbove(e *worldEntry) bool {
+	if !e.isWithin(f.entry) {
 		return false
 	}
-	if e.receivedIn != nil && e.isWithin(e.receivedIn) && e.receivedIn.isWithin(f.entry) {
-		return false // uploaders must not see each other's files
+	for ; e != f.entry; e = e.parent {
+		if e.restricted {
+			return false
+		}
+	}
+	return true
+}
+
+// surrounds is isAbove without the received files, because uploaders must not see each other's.
+func (f *linkedEntry) surrounds(e *worldEntry) bool {
+	isReceived := e.receivedIn != nil && e.isWithin(e.receivedIn) && e.receivedIn.isWithin(f.entry)
+	return !f.link.isRequest && e.isLive() && f.isAbove(e) && !isReceived
+}
+
+func (f *linkedEntry) covers(e *worldEntry) bool {
+	if !f.surrounds(e) {
+		return false
 	}
 	for ; e != f.entry; e = e.parent {
-		if e.restricted || f.isFrozen() && e.leftIn != e.parent {
+		kept, isWithheld := f.withheld[e]
+		if f.isFrozen() && e.leftIn != e.parent || !f.isFrozen() && isWithheld && !slices.Contains(e.versions, kept) {
 			return false
 		}
 	}
@@ -439,19 +486,7 @@ func (f *linkedEntry) contentOf(e *worldEntry) string {
 	if f.isFrozen() {
 		return e.leftAs
 	}
-	return e.newest()
-}
-
-// seesVersion reports whether a reader of a file can open one of its versions.
-func (w *world) seesVersion(u *worldUser, e *worldEntry, number uint32) bool {
-	isSharedWith := func(member *worldUser) bool { return e.members[member] > mayNothing && e.memberSince[member] <= number }
-	switch {
-	case isSharedWith(u) || u.inGroup && isSharedWith(w.group):
-		return true
-	case e.privateTo[number] != nil:
-		return u.isOrInherits(e.privateTo[number]) || e.sharedIn[number] != nil && w.driveRight(u, e.sharedIn[number]) >= mayRead
-	}
-	return w.driveRight(u, e) >= mayRead
+	return cmp.Or(f.withheld[e], e.newest())
 }
 
 // servesAnything reports whether a link has a list of files. Used-up downloads take nothing back.
@@ -487,8 +522,12 @@ func (w *world) linksTo(e *worldEntry) []*linkedEntry {
 
 func isAttached(f *linkedEntry) bool { return f.attached }
 
-func (w *world) isInSeveralMessages(e *worldEntry) bool {
-	return len(matching(w.linksTo(e), func(f *linkedEntry) bool { return f.link.isMail })) > 1
+// isForPeople reports whether f is in a message, or is an attachment's link for named people.
+func (f *linkedEntry) isForPeople() bool { return f.link.isMail || f.link.people != "" && f.attached }
+
+func (w *world) isMailedToDifferentPeople(e *worldEntry) bool {
+	mailed := matching(w.linksTo(e), (*linkedEntry).isForPeople)
+	return slices.ContainsFunc(mailed, func(f *linkedEntry) bool { return f.link.people != mailed[0].link.people })
 }
 
 func (e *worldEntry) isInAttachments() bool {
@@ -543,29 +582,46 @@ func (w *world) liveLinksTo(e *worldEntry) []*linkedEntry {
 	return matching(w.linksTo(e), func(f *linkedEntry) bool { return !f.pinned && !f.revoked && !f.link.revoked })
 }
 
-// pinMailed pins the links in the messages that have a working document, or the same file as others.
+// pinMailed states a part of rule 4. A link under Attachments shows the latest version until the file leaves that folder, or is mailed
+// to different people.
 func (w *world) pinMailed(e *worldEntry) {
 	for _, f := range w.liveLinksTo(e) {
-		if f.link.isMail && !f.newest && !e.isFolder() && (!e.isInAttachments() || w.isInSeveralMessages(e)) {
+		if f.isForPeople() && !f.newest && !e.isFolder() && (!e.isInAttachments() || w.isMailedToDifferentPeople(e)) {
 			f.keep()
 			f.hasCause = true
 		}
 	}
 }
 
-// addVersion saves a file. A live link follows only the changes that its owner meant. earlier is the number of the last version
-// with the same content, or 0.
-func (w *world) addVersion(u *worldUser, e *worldEntry, text string, earlier uint32) {
+// A newVersion is a save, or content that comes back.
+type newVersion struct {
+	by      *worldUser
+	content content // of the file that had it before, if it comes back
+	isOld   bool
+	// The numbers of the version that it replaces, and of the last one with the same text, or 0.
+	replaces, earlier uint32
+}
+
+// addVersion saves a file. A live link follows only the changes that its owner meant.
+func (w *world) addVersion(e *worldEntry, v newVersion) {
+	text := v.content.text
 	w.pinMailed(e)
 	for _, f := range w.liveLinksTo(e) {
-		wasServed := earlier >= f.liveSince && (text != f.sentText || !f.withdrawn)
-		isOlder := earlier > 0 && earlier < f.liveSince
-		isAccepted := u == f.link.sender || f.editors != nil && e.isInside(f.editors)
-		if !w.mayLink(f.link.sender, e) || !wasServed && (isOlder || !isAccepted) {
+		hasOffered := v.earlier >= f.liveSince
+		if text == f.sentText {
+			hasOffered = !f.withdrawn
+		}
+		isAccepted := v.by == f.link.sender || f.editors != nil && e.isInside(f.editors)
+		if !w.mayLink(f.link.sender, e) || !hasOffered && (v.isOld || !isAccepted) {
 			f.keep()
 			f.hasCause = true
 		}
 	}
+	w.noteOffers(e)
+	if v.isOld {
+		w.comeBack(e, v.content, true)
+	}
+	e.hadBy[v.replaces] = e.sources()
 	e.versions = append(e.versions, text)
 }
 
@@ -633,7 +689,7 @@ func (w *world) add(parent *worldEntry, name, id string, versions ...string) *wo
 	e := &worldEntry{
 		name: name, id: id, parent: parent, versions: versions,
 		members: map[*worldUser]permission{}, mountedIn: map[*worldUser]*worldEntry{},
-		privateTo: map[uint32]*worldUser{}, sharedIn: map[uint32]*worldEntry{},
+		hadBy:       map[uint32][]*worldEntry{},
 		memberSince: map[*worldUser]uint32{},
 	}
 	w.entries = append(w.entries, e)
@@ -672,9 +728,12 @@ func (w *world) unmountLostFolders() {
 // handOver gives a leaver's files and the management of their shared folders to a colleague.
 func (w *world) handOver(leaver, colleague *worldUser) {
 	for _, e := range w.entries {
-		if e.members[leaver] == mayManage {
+		if e.members[leaver] == mayManage && !e.deleted {
 			e.members[colleague] = mayManage
 		}
+	}
+	w.passOnLinks(leaver, colleague)
+	for _, e := range w.entries {
 		delete(e.members, leaver)
 		if e.drive() != leaver.home || e == leaver.home {
 			continue
@@ -692,6 +751,28 @@ func (w *world) handOver(leaver, colleague *worldUser) {
 	leaver.left = true
 	leaver.heir = colleague
 	leaver.inGroup = false
+}
+
+// passOnLinks gives a colleague the kept links that need a manager of a shared folder, if the colleague may create them.
+func (w *world) passOnLinks(leaver, colleague *worldUser) {
+	for _, l := range matching(w.sent, func(l *worldLink) bool { return l.sender == leaver && !l.revoked && !l.isSlimmed }) {
+		needingManager := matching(l.files, func(f *linkedEntry) bool {
+			isRuled := f.entry.isFolder() || !w.mayLinkOutsiders(&worldUser{}, f.entry)
+			return isRuled && !f.revoked && f.entry.drive().owner == nil && w.driveRight(leaver, f.entry) == mayManage
+		})
+		isRefused := slices.ContainsFunc(needingManager, func(f *linkedEntry) bool {
+			return w.driveRight(colleague, f.entry) < mayManage || !w.mayLinkOutsiders(colleague, f.entry)
+		})
+		needsGroup := w.policy == publicOnlyForGroup && len(l.recipients) == 0 && leaver.inGroup && !colleague.inGroup
+		if len(needingManager) == 0 || isRefused || needsGroup {
+			continue
+		}
+		l.sender, l.hasOriginal = colleague, false
+		for _, f := range matching(l.files, func(f *linkedEntry) bool { return !f.pinned && !f.entry.isFolder() && !f.revoked && !f.entry.deleted }) {
+			f.keep()
+			f.hasCause = true
+		}
+	}
 }
 
 // merge gives everything that a user's second account has to their main one. Shared folders arrive in its home.

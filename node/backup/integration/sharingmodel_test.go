@@ -19,7 +19,8 @@ import (
 )
 
 // TestSharingModel plays histories on a real node. After each step, three answers to "who has access" must agree:
-//   - The rules of the manual, applied to an independent copy of the state (sharingmodel_rules_test.go).
+//   - The rules of docs/user/sharing.md, applied to an independent copy of the state (sharingmodel_rules_test.go and
+//     sharingmodel_history_test.go). Each content is a unique text.
 //   - The audience and the link states that the node displays (sharingmodel_display_test.go), also to administrators
 //     (sharingmodel_reports_test.go).
 //   - The bytes that each user and visitor can download or upload over HTTP (sharingmodel_probes_test.go).
@@ -76,6 +77,7 @@ type sharingOperation struct {
 
 var sharingOperations = slices.Concat(
 	sharingDriveOperations, sharingLinkOperations, sharingUserOperations, sharingPolicyOperations, sharingNestedOperations,
+	sharingRouteOperations, sharingOperatorOperations,
 )
 
 // A sharingModel is one history. The restore model supplies the node, the clock, the random numbers and the report.

@@ -74,9 +74,6 @@ func (s *sharingModel) convertFolder() {
 	isNotTheirs := func(inner *worldEntry) bool { return inner.nested || s.driveRight(owner, inner) < mayManage }
 	if s.outcome(!slices.ContainsFunc(s.sharedBelow(e), isNotTheirs), s.call(owner, "POST shared", r, nil)) {
 		s.detachTrash(e)
-		for _, file := range matching(s.subtree(e), (*worldEntry).isLiveFile) {
-			s.markHistory(owner, file, e.drive(), e, true)
-		}
 		for _, inner := range s.sharedBelow(e) {
 			inner.parent = inner.mountedIn[owner]
 			inner.nested = true
@@ -161,15 +158,15 @@ func (s *sharingModel) offboardUser() {
 		u.estate = s.add(nil, "files of "+u.name, state.Folder)
 		u.estate.members[colleague] = mayManage
 	}
+	if policy == api.RevokeLinks {
+		s.revokeAllOf(u)
+	}
 	s.handOver(u, colleague)
 	clear(s.kept.verifications) // those of the leaver have ended
 	// The attachments are now in an ordinary folder, if there were any.
 	u.attachments.deleted = len(s.subtree(u.attachments)) == 1
 	if !u.attachments.deleted {
 		u.attachments.id = s.stat(colleague, u.estate.id, "Attachments").ID
-	}
-	if policy == api.RevokeLinks {
-		s.revokeAllOf(u)
 	}
 }
 
@@ -193,7 +190,7 @@ func (s *sharingModel) hireSuccessor() {
 
 	delete(s.kept.verifications, leaver.address) // the successor verifies it
 	for _, l := range s.sent {
-		l.reassigned = l.reassigned || slices.Contains(l.recipients, leaver.address)
+		l.reassigned = append(l.reassigned, leaver.address)
 	}
 }
 
@@ -221,4 +218,5 @@ func (s *sharingModel) deleteLeaver() {
 		u.home.deleted = must.Value[api.AccountDeletion](s.T)(s.Node.Admin().DeleteAccount(s.T.Context(), r)).Done
 	}
 	s.revokeAllOf(u)
+	clear(s.kept.verifications) // those of its addresses have ended
 }

@@ -85,7 +85,7 @@ func items(tx authz.Reader, user authz.AccountID) iter.Seq2[item, error] {
 	}
 }
 
-// candidates is closure.All, but reads only a user's own links. Each page of the web app asks whether there are any.
+// candidates is closure.All, but reads only the links of a user and of their predecessors. Each page of the web app asks whether there are any.
 func candidates(tx authz.Reader, subject closure.Subject, user authz.AccountID) iter.Seq2[closure.Closure, error] {
 	if user == "" || subject == closure.Entry {
 		return closure.All(tx, subject)
@@ -94,9 +94,16 @@ func candidates(tx authz.Reader, subject closure.Subject, user authz.AccountID) 
 		if subject != closure.Link || !closure.MayExist(tx, subject) {
 			return
 		}
-		for g, err := range authz.ListGrants(tx, user) {
-			if c, isClosed := closure.Load(tx, subject, g.ID.String()); (isClosed || err != nil) && !yield(c, err) {
-				return
+		owners, err := drivetree.Predecessors(tx, user)
+		if err != nil {
+			yield(closure.Closure{}, err)
+			return
+		}
+		for _, owner := range append(owners, user) {
+			for g, err := range authz.ListGrants(tx, owner) {
+				if c, isClosed := closure.Load(tx, subject, g.ID.String()); (isClosed || err != nil) && !yield(c, err) {
+					return
+				}
 			}
 		}
 	}
@@ -113,7 +120,7 @@ func (it item) isDecidedBy(tx authz.Reader, user authz.AccountID) bool {
 		limit := drivetree.LimitOf(tx, user, drivetree.Resource{Drive: it.account, ID: it.files[0]})
 		return min(limit.Right, drivetree.RightOf(tx, user, it.account)) == drivetree.Manage
 	}
-	return it.closure.Subject == closure.Link && it.account == user
+	return it.closure.Subject == closure.Link && drivetree.Successor(tx, it.account) == user
 }
 
 // describe looks up the subject of a closure, or returns errGone.

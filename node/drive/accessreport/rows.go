@@ -110,6 +110,9 @@ func (r *report) describeSource(row *api.AccessRow, e drivetree.Entry, s source)
 
 // addUser adds the right that a user has from a source.
 func (r *report) addUser(e drivetree.Entry, s source, id authz.AccountID) error {
+	if drivetree.IsHiddenInTrash(r.tx, id, e.ID) {
+		return nil
+	}
 	return r.add(e, func(row *api.AccessRow) error {
 		r.describeSource(row, e, s)
 		account, err := authz.LoadAccount(r.tx, id)

@@ -222,6 +222,12 @@ func (tx feedTx) showsArrival(account authz.AccountID, departure drivetree.Chang
 		comparePositions(drivetree.JoinPosition(tx.Tx, departure.OtherDrive, account), departure.Position) < 0
 }
 
+// isFromRestriction reports whether a change precedes the end of a restriction that kept an account out.
+func (tx feedTx) isFromRestriction(account, drive authz.AccountID, c drivetree.Change) bool {
+	start := drivetree.HistoryStart(tx.Tx, drive, account)
+	return c.Position.Index() <= start.Index() && start.Index() < tx.Index()
+}
+
 // A changePage is a run of consecutive changes, oldest first.
 type changePage struct {
 	changes []drivetree.Change
@@ -243,11 +249,14 @@ func readChangePage(tx feedTx, r api.ChangesRequest, since drivetree.Position, o
 			if err != nil {
 				return page, err
 			}
-			from = later(from, first)
+			from = later(later(from, first), drivetree.HistoryStart(tx.Tx, drive, r.By.Account))
 		}
 		batch, end, err := tx.changesOf(drive, from, r.Limit+1)
 		if err != nil {
 			return page, err
+		}
+		if len(batch) > 0 && tx.isFromRestriction(r.By.Account, drive, batch[0]) { // the client must neither get nor miss it
+			return page, drivetree.ErrChangesPruned
 		}
 		if len(batch) > r.Limit { // this drive has more changes, so the page must end here at the latest
 			page.more = true

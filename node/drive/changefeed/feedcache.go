@@ -14,6 +14,7 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/driveview"
+	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -188,7 +189,7 @@ func (f *Feed) SharedContent(
 	err = f.viewFeed(func(tx feedTx) error {
 		content, err = cached(tx, key{readerOf(caller), want}, func() (api.ChangedContent, error) {
 			_, accessErr := driveview.CheckReadable(tx.Tx, caller, want.ID)
-			_, versionErr := driveview.VisibleVersion(tx.Tx, caller.Account, authz.FileID(want.ID), want.Version)
+			_, versionErr := filerecords.VisibleVersion(tx.Tx, caller.Account, authz.FileID(want.ID), want.Version)
 			if err := errors.Join(accessErr, versionErr); err != nil {
 				return content, err
 			}

@@ -76,10 +76,6 @@ func putEntry(
 		return Entry{}, errors.Join(fmt.Errorf("%q: %w", rec.Name, ErrNameTaken), err)
 	}
 
-	isMoved := before.Parent != "" && before.Parent != string(folder)
-	if isMoved && before.Parent != string(Trash) { // a user has chosen this folder, with its links
-		rec.ReturnNumber = 0
-	}
 	entry := writeEntry(tx, drive, folder, filename.Fold(rec.Name), rec)
 	appendChange(tx, entry, Changed, actor, &before)
 	return entry, nil
@@ -88,7 +84,7 @@ func putEntry(
 // writeEntry stores an entry under its folded (normalised) name, and the location record that finds it by ID.
 func writeEntry(tx authz.ReadWriter, drive authz.AccountID, folder authz.FileID, folded string, rec record) Entry {
 	if folder != Trash {
-		rec.DeletedBy = ""
+		rec.DeletedBy, rec.HadBy = "", nil
 	}
 	loc := locationRecord{Drive: string(drive), Parent: string(folder), Folded: folded}
 	tx.Put(loc.key(), encode(rec))
@@ -317,6 +313,7 @@ func Delete(tx authz.ReadWriter, drive authz.AccountID, id authz.FileID, actor A
 	rec.From = loc.Parent
 	rec.DeletedBy = string(actor.Account)
 	rec.Hidden = nil
+	rec.HadBy = TeamsOf(tx, drive)
 	return writeEntry(tx, drive, Trash, trashName(actor.At, id), rec), nil
 }
 
@@ -369,6 +366,9 @@ func SetNewest(tx authz.ReadWriter, id authz.FileID, newest Newest, actor Actor)
 	}
 
 	before := prevState{Parent: loc.Parent, Name: rec.Name, Version: rec.Version}
+	if rec.Version != newest.Version {
+		rec.OfferedBy = nil
+	}
 	rec.Version = newest.Version
 	rec.Size = newest.Size
 	rec.Root = newest.Root

@@ -77,7 +77,10 @@ type Entry struct {
 
 	ReceivedIn   authz.FileID // the folder to which an outsider uploaded the file
 	HandedOverIn authz.FileID // the folder that it was in when its owner was offboarded
-	ReturnNumber uint64       // if it has returned as an orphan, and nobody has moved it since; see Returns
+
+	// OfferedBy has the folder links that offered a file's newest version until it was moved or deleted, or a folder until it was deleted.
+	OfferedBy Messages
+	Withheld  Withheld
 }
 
 // Newest summarises a file's newest version.
@@ -111,6 +114,8 @@ type Attributes struct {
 //	t s <drive>                                shared folder (shared.go)
 //	t N <drive> 0 <drive>                      nested folder, indexed by its parent (nested.go)
 //	t O <drive>                                the folder forbids links for outsiders (outsidelinks.go)
+//	t F <drive>                                the last members of a shared folder that has ended (teams.go)
+//	t I <drive>                                written when a restriction ends (teams.go)
 //	t m <drive> 0 <account>                    member
 //	t w <account> 0 <drive>                    membership, indexed by account
 //	t i <address> 0 <drive>                    invitation
@@ -185,7 +190,9 @@ type record struct {
 	Hidden    *struct{} `cbor:"19,keyasint,omitempty"`
 	DeletedBy string    `cbor:"28,keyasint,omitempty"` // in the trash
 
-	ReturnNumber uint64 `cbor:"29,keyasint,omitempty"`
+	HadBy     Teams    `cbor:"40,keyasint,omitempty"` // in the trash
+	OfferedBy Messages `cbor:"41,keyasint,omitempty"`
+	Withheld  Withheld `cbor:"42,keyasint,omitempty"`
 
 	Attributes
 
@@ -275,7 +282,8 @@ func (r *record) entry(drive authz.AccountID, parent authz.FileID) Entry {
 		DeletedBy:    authz.AccountID(r.DeletedBy),
 		ReceivedIn:   authz.FileID(r.ReceivedIn),
 		HandedOverIn: authz.FileID(r.HandedOverIn),
-		ReturnNumber: r.ReturnNumber,
+		OfferedBy:    r.OfferedBy,
+		Withheld:     r.Withheld,
 	}
 }
 

@@ -289,6 +289,7 @@ func newGoldenLedger(t *testing.T) *memLedger {
 		_, err := Delete(tx, ann, "f2", actor)
 		loc, rec, loadErr := loadEntry(tx, "f2")
 		rec.DeletedBy = "" // TestGoldenAdministration has that field
+		rec.HadBy = nil    // and TestGoldenTeams this one
 		tx.Put(loc.key(), encode(rec))
 		return errors.Join(err, loadErr)
 	})

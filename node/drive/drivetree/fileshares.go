@@ -225,7 +225,7 @@ func IsVersionShared(tx authz.Reader, account authz.AccountID, file authz.FileID
 // ContentRight returns an account's right to a resource's content and versions, through its drive or as its grantee.
 // Moving, deleting and sharing a file depend on RightTo alone.
 func ContentRight(tx authz.Reader, account authz.AccountID, r Resource) Right {
-	if IsHiddenLeftover(tx, r.ID) {
+	if IsHiddenInTrash(tx, account, r.ID) {
 		return 0
 	}
 	right := RightOf(tx, account, r.Drive)

@@ -96,11 +96,6 @@ func (h Handover) begin(tx authz.ReadWriter, entryID authz.FileID, actor Actor) 
 // IsNested reports whether the handover began with BeginNested.
 func (h Handover) IsNested(tx authz.Reader) bool { return isShared(tx, h.From) }
 
-// SharesPrivateFolder reports whether the handover began with Begin.
-func (h Handover) SharesPrivateFolder(tx authz.Reader) bool {
-	return !h.WholeDrive && !h.Merge && !h.IsNested(tx)
-}
-
 // BeginWhole starts the handover of a whole drive, when its user leaves the organisation. It marks the root folder,
 // Attachments and Trash as pending. The shared folder's record must exist. Calling it again is safe.
 //
@@ -195,6 +190,7 @@ func (h Handover) Move(tx authz.ReadWriter, entry Entry, actor Actor) error {
 	}
 	if entry.Parent == Trash {
 		rec.From = string(h.counterpart(entry.DeletedFrom))
+		rec.HadBy = rec.deletedFor(tx, h.From)
 		writeEntry(tx, h.To, Trash, loc.Folded, rec)
 		return nil
 	}

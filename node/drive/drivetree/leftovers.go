@@ -29,12 +29,14 @@ func (t Transfer) PutLeftover(tx authz.ReadWriter, e Entry, path []string, isHid
 	}
 	rec := recordOf(e)
 	rec.ReceivedIn = string(e.ReceivedIn)
+	rec.OfferedBy, rec.Withheld = e.OfferedBy, e.Withheld.omitting()
 	if last > 0 {
 		writeEntry(tx, t.From, t.LeftoverID(path[:last], isHidden), filename.Fold(e.Name), rec)
 		return t.PutLeftover(tx, Entry{Folder: true, Created: t.At, Changed: t.At}, path[:last], isHidden)
 	}
 
 	rec.Deleted, rec.From, rec.DeletedBy = t.At, string(t.Parent), string(t.By)
+	rec.HadBy = TeamsOf(tx, t.From)
 	if isHidden {
 		rec.Hidden = &struct{}{}
 	} else { // so that a rewind restores it
@@ -42,19 +44,4 @@ func (t Transfer) PutLeftover(tx authz.ReadWriter, e Entry, path []string, isHid
 	}
 	writeEntry(tx, t.From, Trash, trashName(t.At, e.ID), rec)
 	return CopyClosures(tx, Resource{t.From, t.Parent}, e.ID)
-}
-
-// IsHiddenLeftover reports whether an entry is, or is in, a leftover that only operators see.
-func IsHiddenLeftover(tx authz.Reader, id authz.FileID) bool {
-	for {
-		loc, err := loadLocation(tx, id)
-		if err != nil {
-			return false
-		}
-		if loc.Parent == string(Trash) {
-			_, rec, err := loadEntry(tx, id)
-			return err != nil || rec.Hidden != nil
-		}
-		id = authz.FileID(loc.Parent)
-	}
 }

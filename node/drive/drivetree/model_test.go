@@ -265,7 +265,7 @@ func withoutPurged(state map[authz.FileID]string, ref *model) map[authz.FileID]s
 func pastSnapshot(t *testing.T, ledger *memLedger, at time.Time) map[authz.FileID]string {
 	t.Helper()
 	state := map[authz.FileID]string{}
-	past, err := AsOf(ledger, ann, at, ledger.index)
+	past, err := AsOf(ledger, ann, at, ledger.index, func(authz.AccountID) Position { return Position{} })
 	if err != nil {
 		t.Fatal(err)
 	}

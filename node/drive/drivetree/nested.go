@@ -183,6 +183,7 @@ func Nest(tx authz.ReadWriter, folder SharedFolder, parent authz.AccountID, entr
 	if parent != "" {
 		tx.Put(nestedKey(parent, folder.Drive), []byte{1})
 	}
+	folder.OldTeams = OldTeamsOf(tx, folder.Drive)
 	folder.Parent = parent
 	folder.Entry = entry
 	PutShared(tx, folder)
@@ -194,8 +195,12 @@ func SetRestricted(tx authz.ReadWriter, drive authz.AccountID, restricted bool, 
 	if !isNested || folder.Restricted == restricted {
 		return nil
 	}
+	folder.OldTeams = OldTeamsOf(tx, drive)
 	folder.Restricted = restricted
 	PutShared(tx, folder)
+	if !restricted {
+		tx.Put(openedKey(drive), []byte{1})
+	}
 	if restricted && !actor.PromotesNobody {
 		if err := endSharesInside(tx, drive); err != nil {
 			return err

@@ -14,6 +14,9 @@ func TestGoldenNestedFolder(t *testing.T) {
 	folder := SharedFolder{Drive: "inner", Name: "Pay", Created: time.Unix(1800000000, 0).UTC(), Restricted: true}
 	ledger := newMemLedger()
 	Nest(ledger, folder, "outer", "entry")
+	folder = must.Value[SharedFolder](t)(LoadShared(ledger, "inner"))
+	folder.OldTeams = nil // TestGoldenTeams has that field
+	PutShared(ledger, folder)
 
 	var got []byte
 	for key, value := range ledger.Scan(nil, nil) {

@@ -74,6 +74,9 @@ const (
 	TopicUndeleted    = "undeleted"
 	TopicHandover     = "handover"
 
+	// With this, Notice.Drive is the ID of a leaver's link that could not pass to the user.
+	TopicLinkStopped = "stopped"
+
 	// With these, Notice.Drive is a file that the user had locked.
 	TopicLockBroken   = "broken"
 	TopicLockConflict = "conflict"

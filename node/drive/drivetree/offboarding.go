@@ -100,19 +100,30 @@ func Offboardings(tx authz.Reader, account authz.AccountID) ([]Offboarding, erro
 	return offboardings, nil
 }
 
-// IsOwnerOrSuccessor reports whether reader is an account, or has received its files through merges and offboardings.
-func IsOwnerOrSuccessor(tx authz.Reader, account, reader authz.AccountID) bool {
+// Successor returns the user who has received the files of an account that has left, through any number of offboardings. For any
+// other account, it returns that one.
+func Successor(tx authz.Reader, account authz.AccountID) authz.AccountID {
 	for seen := map[authz.AccountID]bool{}; !seen[account]; {
 		seen[account] = true
-		account = CurrentAccount(tx, account)
-		if account == reader {
-			return true
+		if hasLeft, _ := authz.HasLeft(tx, account); !hasLeft {
+			break
 		}
 		if offboardings, _ := Offboardings(tx, account); len(offboardings) > 0 { // a damaged record names no successor
-			account = offboardings[len(offboardings)-1].To
+			account = CurrentAccount(tx, offboardings[len(offboardings)-1].To)
 		}
 	}
-	return false
+	return account
+}
+
+// Predecessors returns the other accounts whose Successor is a user. It needs a read-only transaction.
+func Predecessors(tx authz.Reader, user authz.AccountID) (accounts []authz.AccountID, _ error) {
+	offboardings, err := Offboardings(tx, "")
+	for _, o := range offboardings {
+		if o.Account != user && !slices.Contains(accounts, o.Account) && Successor(tx, o.Account) == user {
+			accounts = append(accounts, o.Account)
+		}
+	}
+	return accounts, err
 }
 
 // StillHasAccess reports whether the owner of a link can open a drive, and has not left the organisation.

@@ -23,8 +23,7 @@ var ErrUnsuitable = errkind.Errorf(errkind.Blocked, "no suitable folder")
 
 var returnsKey = []byte("tR")
 
-// Returns counts the orphans that have returned. Each gets the next number as its Entry.ReturnNumber, and each new link to a folder
-// stores the count, so no clock decides which of the two came first.
+// Returns counts the orphans that have returned.
 type Returns struct {
 	Count uint64    `cbor:"1,keyasint"`
 	Last  time.Time `cbor:"2,keyasint"`
@@ -228,13 +227,8 @@ func RecoveredFolder(tx authz.ReadWriter, drive authz.AccountID, newID authz.Fil
 }
 
 func makeRecoveredFolder(tx authz.ReadWriter, root Resource, rec record, at time.Time) (Resource, error) {
-	returns, err := LoadReturns(tx)
-	if err != nil {
-		return Resource{}, err
-	}
 	rec.Folder = true
 	rec.Created, rec.Changed = at, at
-	rec.ReturnNumber = returns.Count + 1 // that of the orphan, so that links do not show an empty folder
 	e, err := putEntry(tx, root.Drive, root.ID, rec, Actor{At: at}, prevState{})
 	return e.Resource(), err
 }
@@ -262,7 +256,6 @@ func (o Orphan) Return(tx authz.ReadWriter, t Transfer, folder authz.FileID) (En
 	returns.Last = t.At
 	tx.Put(returnsKey, encode(returns))
 
-	rec.ReturnNumber = returns.Count
 	rec.Deleted, rec.From = time.Time{}, ""
 	rec.rename(FreeName(tx, t.To, folder, rec.Name))
 	if err := renameFileShare(tx, o.ID, rec.Name); err != nil {

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/replication"
 )
 
 // plant writes an entry without any check. Its name is its ID.
@@ -151,14 +150,5 @@ func TestOrphanPagesAreBounded(t *testing.T) {
 	}
 	if got := slices.Compact(orphanIDs(t, ledger)); len(got) != count+1 {
 		t.Errorf("found %d orphans, want %d", len(got), count+1)
-	}
-}
-
-// The bytes of this record must never change.
-func TestGoldenReturnedEntry(t *testing.T) {
-	t.Parallel()
-	var r record
-	if err := replication.Unmarshal([]byte("\xa2\x01\x61f\x18\x1d\x03"), &r); err != nil || r.ID != "f" || r.ReturnNumber != 3 {
-		t.Errorf("read %+v, %v", r, err)
 	}
 }

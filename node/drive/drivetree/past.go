@@ -31,8 +31,8 @@ type PastState struct {
 const maxClockSkew = time.Hour
 
 // AsOf returns the state of an outermost drive at the given time. The changes since then must not have been pruned from the
-// change feeds. index is the last Raft log entry that tx includes.
-func AsOf(tx authz.Reader, outermost authz.AccountID, at time.Time, index uint64) (PastState, error) {
+// change feeds. index is the last Raft log entry that tx includes. In each drive, no change before start is undone.
+func AsOf(tx authz.Reader, outermost authz.AccountID, at time.Time, index uint64, start func(drive authz.AccountID) Position) (PastState, error) {
 	p := PastState{
 		tx: tx, drives: map[authz.AccountID]bool{},
 		previous: map[authz.FileID]Entry{}, byParent: map[authz.FileID][]authz.FileID{},
@@ -40,7 +40,7 @@ func AsOf(tx authz.Reader, outermost authz.AccountID, at time.Time, index uint64
 	first := map[authz.FileID]numberedChange{}
 	for _, drive := range append(NestedBelow(tx, Resource{outermost, SharedTop(outermost)}), outermost) {
 		p.drives[drive] = true
-		if err := addFirstChanges(tx, first, drive, at, index); err != nil {
+		if err := addFirstChanges(tx, first, drive, at, index, start(drive)); err != nil {
 			return p, err
 		}
 	}
@@ -70,11 +70,16 @@ type numberedChange struct {
 }
 
 // addFirstChanges notes each entry's first change in a drive since a time, unless it has an earlier one.
-func addFirstChanges(tx authz.Reader, first map[authz.FileID]numberedChange, drive authz.AccountID, at time.Time, index uint64) error {
+func addFirstChanges(
+	tx authz.Reader, first map[authz.FileID]numberedChange, drive authz.AccountID, at time.Time, index uint64, start Position,
+) error {
 	prefix := drivePrefix(changeKeys, drive)
 	from, err := firstChangeAfter(tx, prefix, at, index)
 	if err != nil {
 		return err
+	}
+	if earliest := slices.Concat(prefix, start[:], []byte{0}); bytes.Compare(earliest, from) > 0 {
+		from = earliest
 	}
 	// The changes that follow the first count whatever their timestamps, so that the result is a state that the drive really had.
 	for k, data := range tx.Scan(from, replication.PrefixEnd(prefix)) {
@@ -255,6 +260,12 @@ func (p PastState) Child(drive authz.AccountID, folder authz.FileID, name string
 		}
 	}
 	return Entry{}, ErrNotFound
+}
+
+// HasChanged reports whether an entry has changed since.
+func (p PastState) HasChanged(id authz.FileID) bool {
+	_, changed := p.previous[id]
+	return changed
 }
 
 // Find returns the past state of an entry.

@@ -64,6 +64,9 @@ type SharedFolder struct {
 	Entry      authz.FileID // in Parent
 	Restricted bool
 	OwnQuota   bool // it was not nested at first, and has kept its quota and its usage
+
+	// OldTeams is the result of OldTeamsOf from before the folder first changed its parent or its restriction.
+	OldTeams Teams
 }
 
 // A Member is an account's membership in a shared folder.
@@ -87,6 +90,7 @@ type sharedRecord struct {
 	Entry      string `cbor:"6,keyasint,omitempty"`
 	Restricted bool   `cbor:"7,keyasint,omitempty"`
 	OwnQuota   bool   `cbor:"8,keyasint,omitempty"`
+	OldTeams   Teams  `cbor:"9,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -116,7 +120,7 @@ func sharedWithKey(account, drive authz.AccountID) []byte {
 func PutShared(tx authz.Writer, s SharedFolder) {
 	tx.Put(sharedKey(s.Drive), encode(sharedRecord{
 		Name: s.Name, Created: s.Created, Quota: s.Quota, Left: s.AbandonedAt,
-		Parent: string(s.Parent), Entry: string(s.Entry), Restricted: s.Restricted, OwnQuota: s.OwnQuota,
+		Parent: string(s.Parent), Entry: string(s.Entry), Restricted: s.Restricted, OwnQuota: s.OwnQuota, OldTeams: s.OldTeams,
 	}))
 }
 
@@ -141,7 +145,7 @@ func decodeShared(drive authz.AccountID, data []byte) (SharedFolder, error) {
 	}
 	return SharedFolder{
 		Drive: drive, Name: r.Name, Created: r.Created.UTC(), Quota: r.Quota, AbandonedAt: utc(r.Left),
-		Parent: authz.AccountID(r.Parent), Entry: authz.FileID(r.Entry), Restricted: r.Restricted, OwnQuota: r.OwnQuota,
+		Parent: authz.AccountID(r.Parent), Entry: authz.FileID(r.Entry), Restricted: r.Restricted, OwnQuota: r.OwnQuota, OldTeams: r.OldTeams,
 	}, nil
 }
 
@@ -179,6 +183,8 @@ func DropShared(tx authz.ReadWriter, drive authz.AccountID) error {
 	err = errors.Join(err, membersErr, dropNesting(tx, drive))
 	tx.Delete(sharedKey(drive))
 	tx.Delete(outsideLinkKey(drive))
+	tx.Delete(openedKey(drive))
+	putLastTeam(tx, drive, grantees)
 	return err
 }
 
@@ -421,6 +427,7 @@ func RemoveMember(tx authz.ReadWriter, drive, account authz.AccountID, actor Act
 	}
 	folder.AbandonedAt = actor.At
 	PutShared(tx, folder)
+	putLastTeam(tx, drive, []Grantee{{Account: account}})
 	return nil
 }
 

@@ -35,12 +35,14 @@ func Subtree(tx authz.Reader, top Entry) iter.Seq2[Entry, error] {
 // TrashedAncestor returns the innermost entry that is directly in a trash, and is or holds the one with an ID, or "".
 func TrashedAncestor(tx authz.Reader, id authz.FileID) authz.FileID {
 	for {
-		if folder, isNested := Nested(tx, authz.AccountID(id)); isNested {
-			id = folder.Entry
-		}
 		loc, err := loadLocation(tx, id)
 		if err != nil { // the root of a drive has no record
-			return ""
+			folder, isNested := Nested(tx, authz.AccountID(id))
+			if !isNested {
+				return ""
+			}
+			id = folder.Entry
+			continue
 		}
 		if loc.Parent == string(Trash) {
 			return id

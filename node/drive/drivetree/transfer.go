@@ -36,7 +36,7 @@ type Transfer struct {
 	Top    authz.FileID `cbor:"6,keyasint"`
 	Parent authz.FileID `cbor:"7,keyasint"`
 
-	HidesVersions bool `cbor:"8,keyasint,omitempty"`  // it leaves a private or restricted place
+	HidesVersions bool `cbor:"8,keyasint,omitempty"`  // read only by release 0.6.0, which may continue the transfer
 	EndsShares    bool `cbor:"9,keyasint,omitempty"`  // it enters a restricted folder
 	LeavesCopies  bool `cbor:"10,keyasint,omitempty"` // an editor takes it out of the outermost shared folder
 	LeavesHold    bool `cbor:"11,keyasint,omitempty"` // it leaves a drive that is under a legal hold
@@ -66,18 +66,12 @@ func (b Backlog) Put(tx authz.Writer) { tx.Put(b.key(), encode(b)) }
 func (b Backlog) Done(tx authz.Writer) { tx.Delete(b.key()) }
 
 // NewTransfer decides how an entry moves to a drive. The caller sets LeavesHold.
-func NewTransfer(tx authz.Reader, id authz.FileID, e Entry, to authz.AccountID, actor Actor) (Transfer, error) {
+func NewTransfer(tx authz.Reader, id authz.FileID, e Entry, to authz.AccountID, actor Actor) Transfer {
 	t := Transfer{ID: id, From: e.Drive, To: to, By: actor.Account, At: actor.At, Top: e.Resource().ID, Parent: e.Parent}
 	t.EndsShares = LeavesRestriction(tx, to, e.Drive)
 	t.HidesVersions = isShared(tx, to)
-	if !isShared(tx, e.Drive) {
-		return t, nil
-	}
-	members, err := AllGrantees(tx, e.Drive)
-	isPrivate := len(members) == 1 && members[0].Account == actor.Account
-	t.HidesVersions = t.HidesVersions && (isPrivate || LeavesRestriction(tx, e.Drive, to))
-	t.LeavesCopies = Outermost(tx, e.Drive) != Outermost(tx, to) && RightOf(tx, actor.Account, e.Drive) < Manage
-	return t, err
+	t.LeavesCopies = isShared(tx, e.Drive) && Outermost(tx, e.Drive) != Outermost(tx, to) && RightOf(tx, actor.Account, e.Drive) < Manage
+	return t
 }
 
 // LeavesRestriction reports whether a drive is within a restricted folder whose members the other drive does not inherit.
@@ -220,7 +214,7 @@ func (t Transfer) Begin(tx authz.ReadWriter, id, to authz.FileID, name string, a
 
 // keepsTrash reports whether the entries that were deleted from a folder move with it, because it stays with the same people.
 func (t Transfer) keepsTrash(tx authz.Reader) bool {
-	return Outermost(tx, t.From) == Outermost(tx, t.To) && !t.HidesVersions && !t.LeavesHold
+	return Outermost(tx, t.From) == Outermost(tx, t.To) && !LeavesRestriction(tx, t.From, t.To) && !t.LeavesHold
 }
 
 func (t Transfer) trashBacklog(in, into authz.AccountID) Backlog {
@@ -288,6 +282,9 @@ func (b Backlog) Move(tx authz.ReadWriter, e Entry) error {
 	}
 	tx.Delete(loc.key())
 	moveLocks(tx, e.ID, authz.AccountID(loc.Drive), b.Into)
+	if e.Parent == Trash {
+		rec.HadBy = rec.deletedFor(tx, b.In)
+	}
 	moved := writeEntry(tx, b.Into, e.Parent, loc.Folded, rec)
 	if e.Parent != Trash { // for the search indexes; clients list a folder that is new to them
 		appendChange(tx, moved, Changed, Actor{At: b.At, changesAccess: true}, &prevState{})

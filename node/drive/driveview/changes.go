@@ -11,7 +11,7 @@ import (
 //
 // Something that was permanently deleted has no place any more, and is judged by the folder that it was in.
 func (v View) MayName(recorded drivetree.Entry) bool {
-	if v.IsClosed(recorded) {
+	if v.IsClosed(recorded) || drivetree.IsHiddenInTrash(v.Tx, v.Account, recorded.ID) {
 		return false
 	}
 	if recorded.Shared != "" {

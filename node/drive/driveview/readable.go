@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/authz"
-	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/filerecords"
@@ -30,28 +29,6 @@ func CheckReadable(tx authz.Reader, caller authtypes.Caller, file string) (owner
 		_, err = Of(tx, caller).Find(id)
 	}
 	return record.Account, err
-}
-
-// VisibleVersion loads a version whose number a user has chosen.
-func VisibleVersion(tx authz.Reader, reader authz.AccountID, id authz.FileID, number uint32) (filerecords.Version, error) {
-	v, err := filerecords.VersionByNumber(tx, id, number)
-	if err == nil && !IsVisible(tx, reader, id, v) {
-		return filerecords.Version{}, errkind.Errorf(filerecords.ErrNoVersion, "the file has no version %d", number)
-	}
-	return v, err
-}
-
-// IsVisible reports whether a reader of a file may see one of its versions. Sharing or moving something private or restricted
-// does not share the versions that had already been replaced.
-func IsVisible(tx authz.Reader, reader authz.AccountID, id authz.FileID, v filerecords.Version) bool {
-	if v.PrivateTo != "" && (drivetree.IsOwnerOrSuccessor(tx, v.PrivateTo, reader) || drivetree.RightOf(tx, reader, v.SharedIn) > NoRight) {
-		return true
-	}
-	if drivetree.IsVersionShared(tx, reader, id, v.Number) {
-		return true
-	}
-	file, _, err := filerecords.NewestIncludingTrash(tx, id)
-	return err == nil && v.PrivateTo == "" && drivetree.RightOf(tx, reader, file.Account) > NoRight
 }
 
 // AccessCheckInterval is how often a download checks that the user still has access to the file.

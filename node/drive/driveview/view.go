@@ -142,8 +142,12 @@ func (v View) MountPoint(shared authz.AccountID) (drivetree.Entry, error) {
 // Sees reports whether the account sees an entry of one of its drives. A nested folder or a closed entry can be hidden.
 func (v View) Sees(e drivetree.Entry) bool { return drivetree.IsShownTo(v.Tx, e, v.Account) }
 
-// IsOutOfReach reports whether a file or folder is closed for the account, or is now in a drive that it cannot open.
+// IsOutOfReach reports whether a file or folder is closed for the account, is now in a drive that it cannot open, or is other teams'
+// history.
 func (v View) IsOutOfReach(id authz.FileID) bool {
+	if drivetree.IsHiddenInTrash(v.Tx, v.Account, id) {
+		return true
+	}
 	if e, err := drivetree.FindAny(v.Tx, id); err == nil {
 		return v.WithRight(e).Right == NoRight
 	}
@@ -167,7 +171,7 @@ func (v View) ByID(id authz.FileID) (Entry, error) {
 	if id == SharedWithMeID {
 		return v.SharedWithMe(), nil
 	}
-	if drivetree.IsHiddenLeftover(v.Tx, id) {
+	if drivetree.IsHiddenInTrash(v.Tx, v.Account, id) {
 		return Entry{}, fmt.Errorf("%s: %w", id, drivetree.ErrNotFound)
 	}
 	e, err := drivetree.Find(v.Tx, v.Account, id)

@@ -60,6 +60,8 @@ type Content struct {
 	device string // label of the author's device
 	// prunable allows the version to be deleted as it ages. A Version calls these three fields By, With and Passing.
 	prunable bool
+
+	restored *restoration // nil for a new save
 }
 
 // withAuthor returns a copy of c that records actor as the author.
@@ -114,7 +116,7 @@ func (c Content) Rewrap(k Keys) (Content, error) {
 func (c Content) Encode(now time.Time) []byte { return encode(c.record(now)) }
 
 func (c Content) record(now time.Time) versionRecord {
-	return versionRecord{
+	r := versionRecord{
 		Root:       c.Root.Bytes(),
 		Size:       c.Size,
 		MediaType:  c.MediaType,
@@ -127,6 +129,10 @@ func (c Content) record(now time.Time) versionRecord {
 		Samples:    c.samples,
 		Attributes: c.Attributes,
 	}
+	if c.restored != nil {
+		r.OfferedBy = c.restored.offeredBy
+	}
+	return r
 }
 
 // rootAAD returns the additional authenticated data that binds a wrapped key to its root.
@@ -156,14 +162,13 @@ type Version struct {
 	With      string          // label of the author's device
 	Name      string          // optional label; named versions are not pruned
 	Passing   bool            // the version may be pruned as it ages
-	// PrivateTo is the account that has shared or moved the file after this version was replaced. Of the file's other readers,
-	// only the members of SharedIn see the version. That is a shared folder which has had it.
-	PrivateTo, SharedIn authz.AccountID
 	drivetree.Attributes
 	keyEpoch   uint32
 	wrappedKey []byte
 	samples    []byte
 	mailed     uint32 // see oldlinks.go
+	readers    readers
+	offeredBy  drivetree.Messages
 
 	placeholder bool // see MarkPlaceholder
 }
@@ -248,11 +253,30 @@ func replace(tx Tx, owner authz.AccountID, id authz.FileID, c Content, actor dri
 	if err := pinLinks(tx, f.file(id), &saving{c, actor}); err != nil {
 		return File{}, err
 	}
+	if err := retireNewest(tx, id, f, c, actor.At); err != nil {
+		return File{}, err
+	}
 	c.Recreated = false
 	deleteContentIndex(tx, id, f, newest.Root)
 	addVersion(tx, id, &f, c.withAuthor(owner, actor), actor.At)
 	err = drivetree.SetNewest(tx, id, newestSummary(&f, c), actor)
 	return f.file(id), err
+}
+
+// retireNewest records who has had the version that c is about to replace, and decides which folder links get c.
+func retireNewest(tx Tx, id authz.FileID, f fileRecord, c Content, now time.Time) error {
+	offeredBy, err := offersOfEntry(tx, id, now)
+	if err != nil {
+		return err
+	}
+	err = changeVersion(tx, id, f.Newest, func(r *versionRecord) {
+		r.setTeams(drivetree.TeamsOf(tx, authz.AccountID(f.Account)))
+		r.OfferedBy = r.OfferedBy.With(offeredBy)
+	})
+	if err != nil || c.restored == nil {
+		return err
+	}
+	return withhold(tx, id, c.restored.offeredBy, keepServedVersion, now)
 }
 
 // addVersion stores c as the file's next version, updates the indexes and charges the owner's quota.

@@ -67,7 +67,10 @@ func Add(
 		save(tx, listKey(owner, Attachments, name, id), listRecord{Created: now})
 	}
 	addVersion(tx, id, &f, c.withAuthor(owner, actor), now)
-	return e, nil
+	if c.restored == nil {
+		return e, nil
+	}
+	return e, Withhold(tx, id, c.restored.offeredBy, now)
 }
 
 func containerOf(folder authz.FileID) string {
@@ -84,6 +87,11 @@ func Move(
 	if err := EnsureTreeEntry(tx, id, actor.At); err != nil {
 		return drivetree.Entry{}, err
 	}
+	if to != "" {
+		if err := noteOffersBeforeMove(tx, id, actor.At); err != nil {
+			return drivetree.Entry{}, err
+		}
+	}
 	return moveAndUpdateFile(tx, name, func() (drivetree.Entry, error) {
 		return drivetree.Move(tx, owner, id, to, name, actor)
 	})
@@ -94,20 +102,25 @@ func Trash(tx authz.ReadWriter, owner authz.AccountID, id authz.FileID, actor dr
 	if err := EnsureTreeEntry(tx, id, actor.At); err != nil {
 		return drivetree.Entry{}, err
 	}
+	if err := noteOffers(tx, id, actor.At); err != nil {
+		return drivetree.Entry{}, err
+	}
 	return moveAndUpdateFile(tx, "", func() (drivetree.Entry, error) { return drivetree.Delete(tx, owner, id, actor) })
 }
 
 // Untrash restores an entry from the trash.
 func Untrash(tx authz.ReadWriter, owner authz.AccountID, id authz.FileID, actor drivetree.Actor) (drivetree.Entry, error) {
-	return moveAndUpdateFile(tx, "", func() (drivetree.Entry, error) { return drivetree.Undelete(tx, owner, id, actor) })
+	return BringBack(tx, id, actor.At, func() (drivetree.Entry, error) {
+		return moveAndUpdateFile(tx, "", func() (drivetree.Entry, error) { return drivetree.Undelete(tx, owner, id, actor) })
+	})
 }
 
 // PutBack moves an entry into a folder from any location, including the trash.
 func PutBack(
 	tx authz.ReadWriter, owner authz.AccountID, id, folder authz.FileID, name string, actor drivetree.Actor,
 ) (drivetree.Entry, error) {
-	return moveAndUpdateFile(tx, "", func() (drivetree.Entry, error) {
-		return drivetree.PutBack(tx, owner, id, folder, name, actor)
+	return BringBack(tx, id, actor.At, func() (drivetree.Entry, error) {
+		return moveAndUpdateFile(tx, "", func() (drivetree.Entry, error) { return drivetree.PutBack(tx, owner, id, folder, name, actor) })
 	})
 }
 
@@ -126,7 +139,11 @@ func Copy(
 	if err != nil {
 		return drivetree.Entry{}, err
 	}
-	return Add(tx, owner, newID, folder, cmp.Or(name, f.Name), v.content(), actor)
+	c, err := versionContent(tx, sourceID, v, actor.At)
+	if err != nil {
+		return drivetree.Entry{}, err
+	}
+	return Add(tx, owner, newID, folder, cmp.Or(name, f.Name), c, actor)
 }
 
 // loadCopySource returns the file and version that Copy reads.
@@ -145,9 +162,13 @@ func loadCopySource(tx authz.Reader, id authz.FileID, version uint32) (File, Ver
 	return f, v, err
 }
 
-// CopyOver adds v, which may belong to any file, as the newest version of the owner's file id.
-func CopyOver(tx Tx, v Version, owner authz.AccountID, id authz.FileID, actor drivetree.Actor) error {
-	_, err := ReplaceBy(tx, owner, id, v.content(), actor)
+// CopyOver adds a version of any file as the newest version of the owner's file id.
+func CopyOver(tx Tx, sourceID authz.FileID, v Version, owner authz.AccountID, id authz.FileID, actor drivetree.Actor) error {
+	c, err := versionContent(tx, sourceID, v, actor.At)
+	if err != nil {
+		return err
+	}
+	_, err = ReplaceBy(tx, owner, id, c, actor)
 	return err
 }
 

@@ -51,18 +51,20 @@ func ForkVersions(tx Tx, sourceID, forkID authz.FileID, sentID authz.SentMessage
 	for _, v := range versions {
 		root := v.Root
 		fork.Newest++
-		save(tx, VersionKey(forkID, fork.Newest), versionRecord{
+		record := versionRecord{
 			Root:      root.Bytes(),
 			Size:      v.Size,
 			MediaType: v.MediaType,
 			KeyEpoch:  v.keyEpoch,
 			Key:       v.wrappedKey,
 			Created:   v.Created,
-			PrivateTo: string(v.PrivateTo),
-			SharedIn:  string(v.SharedIn),
 
 			Attributes: drivetree.Attributes{FromOutside: v.FromOutside},
-		})
+		}
+		if v.Number < source.Newest {
+			record.setTeams(TeamsOf(tx, source.file(sourceID), v))
+		}
+		save(tx, VersionKey(forkID, fork.Newest), record)
 		tx.Put(versionByRootKey(forkID, root), encodeNumber(fork.Newest))
 		tx.Put(refKey(root, forkID), []byte{1})
 		charge(tx, authz.AccountID(fork.Account), root, v.Size)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
 	"github.com/valise-mail/valise/node/drive/drivetree"
 )
 
@@ -24,6 +25,11 @@ func TestGoldenRecords(t *testing.T) {
 	changed := contentOf(t, "changed since")
 	id := addAttachment(t, tx, "f1", "报告.pdf", sent)
 	if _, err := Replace(tx, "account", id, changed, noon.Add(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+
+	// TestGoldenHistory has the teams of a replaced version.
+	if err := changeVersion(tx, id, 1, func(r *versionRecord) { r.HadBy, r.PrivateTo, r.SharedIn = nil, "", "" }); err != nil {
 		t.Fatal(err)
 	}
 

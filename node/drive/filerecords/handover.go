@@ -1,7 +1,6 @@
 package filerecords
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/valise-mail/valise/authz"
@@ -87,13 +86,10 @@ func handOverVersion(tx Tx, h drivetree.Handover, id authz.FileID, minVersion ui
 	if record.By == "" && !h.Merge && !h.IsNested(tx) { // an empty author means the owner, which is about to change
 		record.By = string(h.From)
 	}
-	if h.SharesPrivateFolder(tx) && minVersion < f.Newest {
-		record.PrivateTo = cmp.Or(record.PrivateTo, string(h.From))
-	}
 	if minVersion == f.Inherited {
 		record.Passing = false // not prunable, because the offboarded user's links serve this version
 	}
-	return minVersion, transferVersion(tx, id, minVersion, record, h.From, h.To)
+	return minVersion, transferVersion(tx, id, minVersion, f.Newest, record, h.From, h.To)
 }
 
 // relistAttachment moves an attachment from its owner's indexes to those of another account.

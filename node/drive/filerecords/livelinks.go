@@ -2,10 +2,17 @@ package filerecords
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
 	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 )
@@ -41,9 +48,9 @@ func NewLink(tx authz.ReadWriter, granted authz.GrantFile, sent authz.SentMessag
 		return granted, err
 	}
 	file := f.file(granted.File)
-	isMailed, isInOthers := isForMessage(granted, sent), false
+	isMailed, hasOtherPeople := isForMessage(granted, sent), false
 	if isMailed && f.SentMessage != string(sent.ID) {
-		isInOthers, err = pinOtherMessages(tx, file, sent)
+		hasOtherPeople, err = pinOtherMessages(tx, file, sent)
 	}
 	if err != nil || granted.Mode == authz.Pinned {
 		return granted, err
@@ -53,7 +60,7 @@ func NewLink(tx authz.ReadWriter, granted authz.GrantFile, sent authz.SentMessag
 	switch {
 	case granted.Newest:
 		granted.Editors = editors
-	case isMailed && (isInOthers || file.Container != Attachments):
+	case hasOtherPeople || (isMailed || sent.IsForPeople()) && file.Container != Attachments:
 		granted.Mode, granted.Cause = authz.Pinned, authz.PinnedAsMailed
 		return granted, err
 	case !isMailed && editors != "":
@@ -65,34 +72,56 @@ func NewLink(tx authz.ReadWriter, granted authz.GrantFile, sent authz.SentMessag
 	return granted, err
 }
 
-// UpdateLink lets a link serve the newest version of its file. It stays pinned, unless it is live or live is set.
-func UpdateLink(tx authz.ReadWriter, link authz.GrantID, id authz.FileID, live bool) error {
+// A Choice is the version that the owner of a link wants it to serve. The zero value is the newest, and keeps a live link live.
+type Choice struct {
+	Live    bool   // follow later changes
+	Pinned  bool   // do not
+	Version uint32 // with Pinned; 0: the newest
+}
+
+var errVersionWithdrawn = errkind.Errorf(errkind.Blocked, "this version was withdrawn from the link")
+
+// UpdateLink lets a link serve another version of its file. A link that goes back behind the version that was sent withdraws that.
+func UpdateLink(tx authz.ReadWriter, link authz.GrantID, id authz.FileID, choice Choice, now time.Time) error {
 	f, err := loadFile(tx, id)
 	if err != nil {
 		return err
 	}
-	newest, err := loadVersion(tx, id, f.Newest)
+	chosen, err := loadVersion(tx, id, cmp.Or(choice.Version, f.Newest))
 	if err != nil {
 		return err
 	}
-	return authz.ChangeGrantFile(tx, link, id, func(g *authz.Grant, granted *authz.GrantFile) (err error) {
-		if *granted, err = Decided(tx, g, *granted); err != nil {
+	var isBehindSent bool
+	err = authz.ChangeGrantFile(tx, link, id, func(g *authz.Grant, granted *authz.GrantFile) (err error) {
+		*granted, err = Decided(tx, g, *granted)
+		isSent := bytes.Equal(granted.Root, chosen.Root.Bytes())
+		switch {
+		case err != nil:
 			return err
+		case choice.Live:
+			granted.Mode, granted.Newest = authz.Following, true
+			granted.Kept = nil
+			granted.Moves = 0
+			granted.LiveSince = f.Newest
+			save(tx, fileKey(id), f)
+			granted.Editors, err = otherEditors(tx, f.file(id), g.Account)
+			return err
+		case choice.Pinned && isSent && !granted.Withdrawn.IsZero() && chosen.Number < f.Newest:
+			return errVersionWithdrawn
+		case choice.Pinned:
+			granted.Mode, granted.Newest, granted.Cause = authz.Pinned, false, ""
+			sent, _ := tx.Get(append(versionByRootKey(id, cid.Undef), granted.Root...))
+			isBehindSent = !isSent && chosen.Number < decodeNumber(sent)
 		}
-		if !live {
-			if granted.Mode == authz.Pinned {
-				granted.Kept = newest.Root.Bytes()
-			}
-			return nil
+		if granted.Mode == authz.Pinned {
+			granted.Kept = chosen.Root.Bytes()
 		}
-		granted.Mode, granted.Newest = authz.Following, true
-		granted.Kept = nil
-		granted.Moves = 0
-		granted.LiveSince = f.Newest
-		save(tx, fileKey(id), f)
-		granted.Editors, err = otherEditors(tx, f.file(id), g.Account)
-		return err
+		return nil
 	})
+	if err != nil || !isBehindSent {
+		return err
+	}
+	return authz.WithdrawSent(tx, link, id, now)
 }
 
 // otherEditors returns a file's outermost drive if anyone but the account can edit the file, and otherwise "".
@@ -122,42 +151,79 @@ func sentMessageOf(tx authz.Reader, g *authz.Grant) (authz.SentMessage, error) {
 	return sent, err
 }
 
-// inOtherMessage returns a file's entry in a message with another origin, or the zero value. Revoked links count too, since an edit
-// may be meant for their recipients, but it prefers any other.
-func inOtherMessage(tx authz.Reader, id authz.FileID, origin string) (found authz.GrantFile, err error) {
+// A mailing collects the messages that have a file. Revoked links count too, since an edit may be meant for their recipients.
+type mailing struct {
+	origins, people map[string]bool
+	// unrevoked is the file's entry in one of the links that still work.
+	unrevoked authz.GrantFile
+}
+
+func (m *mailing) add(sent authz.SentMessage) {
+	m.origins[sent.Origin()] = true
+	people := sent.Origin() // a mail client's message can get other recipients than its links name
+	if len(sent.To) > 0 {
+		people = fmt.Sprintf("%x %x", sent.By, slices.SortedFunc(slices.Values(sent.To), bytes.Compare))
+	}
+	m.people[people] = true
+}
+
+// hasDifferentPeople reports whether two of the messages have different recipients.
+func (m *mailing) hasDifferentPeople() bool { return len(m.origins) > 1 && len(m.people) > 1 }
+
+// mailingOf adds a file's messages to the given ones. A logo can be in thousands, so it stops as soon as their recipients differ.
+func mailingOf(tx authz.Reader, id authz.FileID, known ...authz.SentMessage) (*mailing, error) {
+	m := &mailing{origins: map[string]bool{}, people: map[string]bool{}}
+	for _, sent := range known {
+		m.add(sent)
+	}
 	var sent authz.SentMessage
 	for g, err := range authz.GrantsOfFile(tx, id) {
 		if err == nil && sent.ID != g.SentMessage {
 			sent, err = sentMessageOf(tx, &g)
 		}
 		if err != nil {
-			return found, err
+			return nil, err
 		}
 		for _, granted := range g.Files {
-			if granted.File != id || g.Archived || !isForMessage(granted, sent) || sent.Origin() == origin {
+			if granted.File != id || g.Archived || !isForMessage(granted, sent) {
 				continue
 			}
-			found = granted
+			m.add(sent)
 			if g.RevokedAt.IsZero() && granted.RevokedAt.IsZero() {
-				return found, nil
+				m.unrevoked = granted
 			}
 		}
+		if m.hasDifferentPeople() && m.unrevoked.File != "" {
+			break
+		}
 	}
-	return found, nil
+	return m, nil
 }
 
-// pinOtherMessages reports whether other messages than sent have a file, and pins their links. A logo can be in thousands, so it
-// reads them all only when the second one is sent.
-func pinOtherMessages(tx authz.ReadWriter, file File, sent authz.SentMessage) (found bool, _ error) {
+// pinOtherMessages reports whether a file has been mailed to other people than those of sent, and then pins the links of its messages.
+func pinOtherMessages(tx authz.ReadWriter, file File, sent authz.SentMessage) (hasOtherPeople bool, _ error) {
 	// If this misses a concurrent message, planPins still finds both before the file's next version.
-	other, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (authz.GrantFile, error) {
-		return inOtherMessage(tx, file.ID, sent.Origin())
-	})
-	if err != nil || other.Mode != authz.Following || other.Newest {
-		return other.File != "", err
+	m, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (*mailing, error) { return mailingOf(tx, file.ID, sent) })
+	if err != nil || !m.hasDifferentPeople() {
+		return false, err
+	}
+	if m.unrevoked.Mode != authz.Following || m.unrevoked.Newest { // an earlier message has pinned them
+		return true, nil
 	}
 	file.Container = Folders // the rule for working documents pins all mailed links
 	return true, pinLinks(tx, file, nil)
+}
+
+// PinIfMailedToOthers pins the links of a file's messages after one of them has got other recipients.
+func PinIfMailedToOthers(tx authz.ReadWriter, granted authz.GrantFile) error {
+	if granted.Mode == authz.Folder {
+		return nil
+	}
+	f, err := loadFile(tx, granted.File)
+	if err != nil {
+		return err
+	}
+	return pinLinks(tx, f.file(granted.File), nil)
 }
 
 // pinLinks pins the live links of a file that must not follow s. If s is nil, it pins those that must not follow any change.
@@ -181,6 +247,27 @@ func pinLinks(tx authz.ReadWriter, file File, s *saving) error {
 	})
 }
 
+// PinAll pins the live links to all files of a grant, whose owner is losing access to them.
+func PinAll(tx authz.ReadWriter, g *authz.Grant) error {
+	for _, f := range g.Files {
+		if f.Mode != authz.Following {
+			continue
+		}
+		err := authz.ChangeGrantFile(tx, g.ID, f.File, func(g *authz.Grant, granted *authz.GrantFile) (err error) {
+			*granted, err = Decided(tx, g, *granted)
+			if err != nil || granted.Mode != authz.Following {
+				return err
+			}
+			granted.Cause = authz.PinnedByLostAccess
+			return PinToNewest(tx, g, granted)
+		})
+		if err != nil && !errors.Is(err, ErrNoFile) {
+			return err
+		}
+	}
+	return nil
+}
+
 // PinToNewest makes the entry of a live link keep the version that it serves now.
 func PinToNewest(tx authz.Reader, g *authz.Grant, granted *authz.GrantFile) error {
 	_, newest, err := NewestIncludingTrash(tx, granted.File)
@@ -200,7 +287,7 @@ func PinToNewest(tx authz.Reader, g *authz.Grant, granted *authz.GrantFile) erro
 }
 
 func planPins(tx authz.Reader, file File, s *saving) (pins []pin, _ error) {
-	mustPinMessage := map[authz.SentMessageID]bool{}
+	keepsVersions := sync.OnceValues(func() (bool, error) { return messagesKeepVersions(tx, file) })
 	for g, err := range authz.GrantsOfFile(tx, file.ID) {
 		i := slices.IndexFunc(g.Files, func(f authz.GrantFile) bool {
 			return f.File == file.ID && f.Mode == authz.Following && f.RevokedAt.IsZero()
@@ -214,15 +301,16 @@ func planPins(tx authz.Reader, file File, s *saving) (pins []pin, _ error) {
 
 		l := liveLink{grant: &g}
 		l.GrantFile, err = Decided(tx, &g, g.Files[i])
-		if _, isKnown := mustPinMessage[g.SentMessage]; err == nil && !isKnown {
-			mustPinMessage[g.SentMessage], err = l.isMailedForOneVersion(tx, file)
+		var mustPin bool
+		if err == nil {
+			mustPin, err = l.isMailedForOneVersion(tx, keepsVersions)
 		}
 		switch {
 		case err != nil:
 			return nil, err
 		case l.Mode == authz.Pinned:
 			pins = append(pins, pin{g.ID, l.Cause})
-		case !l.Newest && mustPinMessage[g.SentMessage]:
+		case mustPin:
 			pins = append(pins, pin{g.ID, authz.PinnedAsMailed})
 		case s != nil:
 			if cause := l.objectionTo(tx, file, s); cause != "" {
@@ -233,17 +321,22 @@ func planPins(tx authz.Reader, file File, s *saving) (pins []pin, _ error) {
 	return pins, nil
 }
 
-// isMailedForOneVersion reports whether the link is in a message, and its file is a working document or in other messages too.
-func (l liveLink) isMailedForOneVersion(tx authz.Reader, file File) (bool, error) {
-	sent, err := sentMessageOf(tx, l.grant)
-	if err != nil || !isForMessage(l.GrantFile, sent) {
-		return false, err
-	}
+// messagesKeepVersions reports whether a file is a working document, or has been mailed to different people.
+func messagesKeepVersions(tx authz.Reader, file File) (bool, error) {
 	if file.Container != Attachments {
 		return true, nil
 	}
-	other, err := inOtherMessage(tx, file.ID, sent.Origin())
-	return other.File != "", err
+	m, err := mailingOf(tx, file.ID)
+	return err == nil && m.hasDifferentPeople(), err
+}
+
+// isMailedForOneVersion reports whether the link is in a message that keeps its version, unless its owner has chosen otherwise.
+func (l liveLink) isMailedForOneVersion(tx authz.Reader, keepsVersions func() (bool, error)) (bool, error) {
+	sent, err := sentMessageOf(tx, l.grant)
+	if err != nil || l.Newest || !isForMessage(l.GrantFile, sent) {
+		return false, err
+	}
+	return keepsVersions()
 }
 
 // objectionTo returns why the link must not follow a new version, or "".
@@ -251,21 +344,29 @@ func (l liveLink) objectionTo(tx authz.Reader, file File, s *saving) authz.PinCa
 	if !drivetree.StillHasAccess(tx, l.grant.Account, file.Account) {
 		return authz.PinnedByLostAccess
 	}
-	latest, _ := tx.Get(versionByRootKey(file.ID, s.Root))
-	number := decodeNumber(latest)
-	isWithdrawn := !l.Withdrawn.IsZero() && bytes.Equal(l.Root, s.Root.Bytes())
 	isOwner := drivetree.CurrentAccount(tx, s.by.Account) == drivetree.CurrentAccount(tx, l.grant.Account)
 	switch {
-	case number >= max(l.LiveSince, 1) && !isWithdrawn && s.Size > 0: // it was served before, so a restore reaches the recipients
+	case s.restored != nil && l.hasOffered(tx, s.restored.root):
 		return ""
-	case number > 0 && number < l.LiveSince && s.Size > 0: // WebDAV clients empty a file before they write it
+	case s.restored != nil:
 		return authz.PinnedByOlder
+	case s.Size > 0 && l.hasOffered(tx, s.Root): // WebDAV clients empty a file before they write it
+		return ""
 	case s.Recreated:
 		return authz.PinnedByRecreation
 	case !isOwner && !slices.Contains(drivetree.Enclosing(tx, file.Account), l.Editors):
 		return authz.PinnedByOthersSave
 	}
 	return ""
+}
+
+// hasOffered reports whether the link was sent with some content or has followed it, and has not withdrawn it.
+func (l liveLink) hasOffered(tx authz.Reader, root cid.Cid) bool {
+	if bytes.Equal(l.Root, root.Bytes()) {
+		return l.Withdrawn.IsZero()
+	}
+	latest, _ := tx.Get(versionByRootKey(l.File, root))
+	return decodeNumber(latest) >= max(l.LiveSince, 1)
 }
 
 // closeFolderLinks closes the links to a folder that has got editors whom their owners have not accepted.

@@ -111,7 +111,7 @@ func RecordDecisions(tx authz.ReadWriter, id authz.GrantID, file authz.FileID) e
 		}
 		// A concurrent message pins the link itself.
 		mustPin, err := drivetree.ReadUnchecked(tx, func(tx authz.Reader) (bool, error) {
-			return liveLink{*granted, g}.isMailedForOneVersion(tx, f.file(file))
+			return liveLink{*granted, g}.isMailedForOneVersion(tx, func() (bool, error) { return messagesKeepVersions(tx, f.file(file)) })
 		})
 		if err != nil || !mustPin {
 			return err

@@ -13,13 +13,13 @@ import (
 func ReturnOrphan(
 	tx *replication.Tx, o drivetree.Orphan, to drivetree.Resource, transferID authz.FileID, actor drivetree.Actor,
 ) (drivetree.Entry, error) {
-	t, err := drivetree.NewTransfer(tx, transferID, o.Entry, to.Drive, actor)
-	if err != nil {
-		return drivetree.Entry{}, err
-	}
+	t := drivetree.NewTransfer(tx, transferID, o.Entry, to.Drive, actor)
 	t.LeavesHold = holdLeftBy(tx, t) != nil
 	returned, err := moveAndUpdateFile(tx, "", func() (drivetree.Entry, error) { return o.Return(tx, t, to.ID) })
-	if err != nil || t.From == t.To {
+	if err != nil {
+		return returned, err
+	}
+	if err := Withhold(tx, returned.ID, nil, actor.At); err != nil || t.From == t.To {
 		return returned, err
 	}
 

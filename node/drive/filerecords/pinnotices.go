@@ -9,7 +9,7 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-// pinNoticeKeys is followed by an account, a NUL and a file's ID.
+// pinNoticeKeys is followed by an account, a NUL and a file's ID. Another NUL stands for PinNotice.Withholds.
 var pinNoticeKeys = []byte("dn")
 
 // A PinNotice records that the owner of a file's links has yet to be told that a save has pinned them, or a move has closed them.
@@ -18,12 +18,18 @@ type PinNotice struct {
 	File    authz.FileID    `cbor:"2,keyasint"`
 	Link    authz.GrantID   `cbor:"3,keyasint"` // one of them
 	At      time.Time       `cbor:"4,keyasint"`
+	// Withholds means that File is a folder, whose links lack something that has come back.
+	Withholds bool `cbor:"5,keyasint,omitempty"`
 	replication.Unknown
 }
 
 // Key returns the notice's ledger key.
 func (n PinNotice) Key() []byte {
-	return slices.Concat(pinNoticeKeys, []byte(n.Account), []byte{0}, []byte(n.File))
+	key := slices.Concat(pinNoticeKeys, []byte(n.Account), []byte{0}, []byte(n.File))
+	if n.Withholds {
+		key = append(key, 0)
+	}
+	return key
 }
 
 func queuePinNotice(tx authz.Writer, g *authz.Grant, file authz.FileID, at time.Time) {

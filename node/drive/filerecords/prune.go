@@ -82,15 +82,7 @@ func earliest(a, b time.Time) time.Time {
 
 // ExemptFromPruning keeps a version as it ages. Expiry still applies to it.
 func ExemptFromPruning(tx authz.ReadWriter, id authz.FileID, number uint32) error {
-	key := VersionKey(id, number)
-	data, _ := tx.Get(key)
-	var r versionRecord
-	if err := replication.Unmarshal(data, &r); err != nil {
-		return fmt.Errorf("file %s, version %d: %w", id, number, err)
-	}
-	r.Passing = false
-	save(tx, key, r)
-	return nil
+	return changeVersion(tx, id, number, func(r *versionRecord) { r.Passing = false })
 }
 
 func pruneKey(id authz.FileID) []byte { return append(slices.Clone(pruneKeys), id...) }
@@ -133,6 +125,10 @@ func SentRoots(tx authz.Reader, id authz.FileID) (func(cid.Cid) bool, error) {
 		return nil, err
 	}
 	for _, root := range snapshots {
+		sent[string(root)] = true
+	}
+	e, _ := drivetree.FindAny(tx, id) // Snapshots has reported any error
+	for _, root := range e.Withheld {
 		sent[string(root)] = true
 	}
 	// A grant is the stored record of a link.

@@ -2,7 +2,6 @@ package filerecords
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -67,6 +66,11 @@ type fileRecord struct {
 	Newest      uint32    `cbor:"6,keyasint"`           // number of the newest version
 	SentMessage string    `cbor:"7,keyasint,omitempty"` // id of the sent message that created the file
 	Inherited   uint32    `cbor:"8,keyasint,omitempty"` // the newest version when its owner was offboarded
+
+	// The move that has brought it into its outermost drive.
+	BroughtBy      authz.AccountID `cbor:"9,keyasint,omitempty"`
+	BroughtAt      time.Time       `cbor:"10,keyasint,omitzero"`
+	BroughtVersion uint32          `cbor:"11,keyasint,omitempty"`
 	replication.Unknown
 }
 
@@ -84,10 +88,13 @@ type versionRecord struct {
 	Samples   []byte    `cbor:"11,keyasint,omitempty"`
 	Mailed    uint32    `cbor:"12,keyasint,omitempty"` // see oldlinks.go
 	OnlyFor   string    `cbor:"13,keyasint,omitempty"` // like PrivateTo, from release 0.5.0
-	PrivateTo string    `cbor:"14,keyasint,omitempty"` // see Version.PrivateTo
+	PrivateTo string    `cbor:"14,keyasint,omitempty"` // see history.go
 	SharedIn  string    `cbor:"15,keyasint,omitempty"`
 
 	Placeholder bool `cbor:"16,keyasint,omitempty"` // see MarkPlaceholder
+
+	HadBy     drivetree.Teams    `cbor:"17,keyasint,omitempty"` // when it was replaced
+	OfferedBy drivetree.Messages `cbor:"18,keyasint,omitempty"` // the folder links that have offered its content
 	drivetree.Attributes
 	replication.Unknown
 }
@@ -222,6 +229,22 @@ func loadVersion(tx authz.Reader, id authz.FileID, n uint32) (Version, error) {
 	return decodeVersion(key, data)
 }
 
+// changeVersion rewrites the record of an existing version.
+func changeVersion(tx authz.ReadWriter, id authz.FileID, number uint32, change func(*versionRecord)) error {
+	key := VersionKey(id, number)
+	data, ok := tx.Get(key)
+	if !ok {
+		return errkind.Errorf(ErrNoVersion, "the file has no version %d", number)
+	}
+	var r versionRecord
+	if err := replication.Unmarshal(data, &r); err != nil {
+		return fmt.Errorf("file %s, version %d: %w", id, number, err)
+	}
+	change(&r)
+	save(tx, key, r)
+	return nil
+}
+
 func decodeVersion(key, data []byte) (Version, error) {
 	v, err := DecodeContent(data)
 	if err != nil {
@@ -250,8 +273,8 @@ func DecodeContent(data []byte) (Version, error) {
 		With:       r.With,
 		Name:       r.Name,
 		Passing:    r.Passing,
-		PrivateTo:  authz.AccountID(cmp.Or(r.OnlyFor, r.PrivateTo)),
-		SharedIn:   authz.AccountID(r.SharedIn),
+		readers:    r.readers(),
+		offeredBy:  r.OfferedBy,
 		keyEpoch:   r.KeyEpoch,
 		wrappedKey: r.Key,
 		samples:    r.Samples,

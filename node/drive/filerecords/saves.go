@@ -3,11 +3,9 @@ package filerecords
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/node/drive/drivetree"
-	"github.com/valise-mail/valise/replication"
 )
 
 // This file protects the live links of a file that a WebDAV client saves in several steps.
@@ -24,15 +22,7 @@ func PinBeforeReuse(tx authz.ReadWriter, id authz.FileID, actor drivetree.Actor)
 
 // MarkPlaceholder records that a version is the empty file that a client creates before it uploads the content.
 func MarkPlaceholder(tx authz.ReadWriter, id authz.FileID, number uint32) error {
-	key := VersionKey(id, number)
-	data, _ := tx.Get(key)
-	var r versionRecord
-	if err := replication.Unmarshal(data, &r); err != nil {
-		return fmt.Errorf("file %s, version %d: %w", id, number, err)
-	}
-	r.Placeholder = true
-	save(tx, key, r)
-	return nil
+	return changeVersion(tx, id, number, func(r *versionRecord) { r.Placeholder = true })
 }
 
 // LiveVersion returns the version that a live link serves. That is the newest, unless it is a placeholder that has replaced

@@ -3,6 +3,7 @@ package filerecords
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/ipfs/go-cid"
 
@@ -15,6 +16,10 @@ import (
 
 // transferBatch is the number of backlogs, entries or versions that are read at a time.
 const transferBatch = 50
+
+// takeBackTime is how long an editor can take a file that they have brought away again, without leaving the team a copy. If they
+// had taken it from that team before, the earlier copy outlasts this time.
+const takeBackTime = 24 * time.Hour
 
 // A transferer works on one transfer in one transaction.
 type transferer struct {
@@ -31,10 +36,10 @@ func (w *transferer) hasCapacity() bool { return w.budget > 0 && w.tx.HasCapacit
 func BeginTransfer(
 	tx *replication.Tx, id authz.FileID, e drivetree.Entry, to drivetree.Resource, name string, limit int, actor drivetree.Actor,
 ) (moved drivetree.Entry, done bool, err error) {
-	t, err := drivetree.NewTransfer(tx, id, e, to.Drive, actor)
-	if err != nil {
+	if err := noteOffersBeforeMove(tx, e.ID, actor.At); err != nil {
 		return moved, false, err
 	}
+	t := drivetree.NewTransfer(tx, id, e, to.Drive, actor)
 	t.LeavesHold = holdLeftBy(tx, t) != nil
 	moved, err = moveAndUpdateFile(tx, name, func() (drivetree.Entry, error) { return t.Begin(tx, e.ID, to.ID, name, actor) })
 	if err != nil {
@@ -266,8 +271,10 @@ func (w *transferer) moveFile(b *drivetree.Backlog, e drivetree.Entry) (finished
 				return false, err
 			}
 		}
-		markHistory(w.tx, &record, b, b.Version == f.Newest)
-		if err := transferVersion(w.tx, e.ID, b.Version, record, b.In, b.Into); err != nil {
+		if record.By == "" { // it means the owner, which is about to change
+			record.By = string(b.In)
+		}
+		if err := transferVersion(w.tx, e.ID, b.Version, f.Newest, record, b.In, b.Into); err != nil {
 			return false, err
 		}
 	}
@@ -276,7 +283,14 @@ func (w *transferer) moveFile(b *drivetree.Backlog, e drivetree.Entry) (finished
 
 // beginFile gives a file to its new drive, ends the shares that do not move with it, and creates its leftover.
 func (w *transferer) beginFile(b *drivetree.Backlog, e drivetree.Entry, f fileRecord, path []string) error {
+	var brought uint32 // the versions that the user can take back, whoever has written them
+	if age := b.At.Sub(f.BroughtAt); f.BroughtBy == b.By && age >= 0 && age < takeBackTime {
+		brought = f.BroughtVersion
+	}
 	f.Account = string(b.Into)
+	if drivetree.Outermost(w.tx, b.From) != drivetree.Outermost(w.tx, b.To) {
+		f.BroughtBy, f.BroughtAt, f.BroughtVersion = b.By, b.At, f.Newest
+	}
 	save(w.tx, fileKey(e.ID), f)
 	if err := b.MoveShares(w.tx, e.ID); err != nil {
 		return err
@@ -288,7 +302,7 @@ func (w *transferer) beginFile(b *drivetree.Backlog, e drivetree.Entry, f fileRe
 	// A new version changes the file's record, which has been read.
 	isColleagues, err := drivetree.ReadUnchecked(w.tx, func(tx authz.Reader) (bool, error) {
 		for v, err := range Versions(tx, e.ID) {
-			if err != nil || drivetree.CurrentAccount(tx, v.By) != b.By {
+			if err != nil || v.Number > brought && drivetree.CurrentAccount(tx, v.By) != b.By {
 				return true, err
 			}
 		}
@@ -302,22 +316,6 @@ func (w *transferer) beginFile(b *drivetree.Backlog, e drivetree.Entry, f fileRe
 		Account: string(b.From), Container: Folders, Name: path[len(path)-1], Created: f.Created, Changed: f.Changed, Newest: f.Newest,
 	})
 	return b.PutLeftover(w.tx, e, path, isHidden)
-}
-
-// markHistory records who may see a version after a transfer.
-func markHistory(tx authz.Reader, record *versionRecord, b *drivetree.Backlog, isNewest bool) {
-	if record.By == "" { // it means the owner, which is about to change
-		record.By = string(b.In)
-	}
-	if record.PrivateTo != "" {
-		return
-	}
-	if _, err := drivetree.LoadShared(tx, b.From); err == nil && (record.SharedIn == "" || !drivetree.LeavesRestriction(tx, b.From, b.To)) {
-		record.SharedIn = string(b.From)
-	}
-	if b.HidesVersions && !isNewest {
-		record.PrivateTo = string(b.By)
-	}
 }
 
 // nextVersion returns the oldest version whose number is at least *number, and sets that. Pruning leaves gaps.
@@ -348,7 +346,10 @@ func copyVersion(tx Tx, record versionRecord, number uint32, id authz.FileID, dr
 }
 
 // transferVersion stores a version of a file that already belongs to another drive, and charges that drive instead of the old one.
-func transferVersion(tx Tx, id authz.FileID, number uint32, record versionRecord, from, to authz.AccountID) error {
+func transferVersion(tx Tx, id authz.FileID, number, newest uint32, record versionRecord, from, to authz.AccountID) error {
+	if number < newest && record.HadBy == nil { // an earlier release has replaced it
+		record.setTeams(record.readers().teams(tx, from))
+	}
 	root, err := cid.Cast(record.Root)
 	if err != nil || from == to {
 		save(tx, VersionKey(id, number), record)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/ipfs/go-cid"
 
@@ -37,10 +38,24 @@ func RestoreVersion(tx Tx, owner authz.AccountID, id authz.FileID, number uint32
 	if err != nil {
 		return err
 	}
-	if _, err := ReplaceBy(tx, owner, id, v.content(), actor); err != nil {
+	c, err := versionContent(tx, id, v, actor.At)
+	if err != nil {
+		return err
+	}
+	if _, err := ReplaceBy(tx, owner, id, c, actor); err != nil {
 		return fmt.Errorf("restore version %d: %w", number, err)
 	}
 	return nil
+}
+
+// versionContent returns the content of a file's version, for a new version or a new file.
+func versionContent(tx authz.Reader, id authz.FileID, v Version, now time.Time) (Content, error) {
+	f, err := loadFile(tx, id)
+	if err != nil || v.Number == f.Newest && !inTrash(tx, id) {
+		return v.content(), err
+	}
+	offeredBy, err := OfferedBy(tx, id, v.Root, now)
+	return v.content().Restored(v.Root, offeredBy.With(v.offeredBy)), err
 }
 
 func (v Version) content() Content {
@@ -60,19 +75,7 @@ var ErrNewest = errkind.Errorf(errkind.Blocked, "the newest version cannot be de
 
 // NameVersion labels a version, which exempts it from pruning. An empty name removes the label.
 func NameVersion(tx authz.ReadWriter, id authz.FileID, number uint32, name string) error {
-	key := VersionKey(id, number)
-	data, ok := tx.Get(key)
-	if !ok {
-		return errkind.Errorf(ErrNoVersion, "the file has no version %d", number)
-	}
-	var r versionRecord
-	if err := replication.Unmarshal(data, &r); err != nil {
-		return fmt.Errorf("file %s: %w", id, err)
-	}
-
-	r.Name = name
-	save(tx, key, r)
-	return nil
+	return changeVersion(tx, id, number, func(r *versionRecord) { r.Name = name })
 }
 
 // SetAttributes changes the attributes of a file's newest version. It does not add a version, because clients routinely
@@ -84,18 +87,13 @@ func SetAttributes(tx authz.ReadWriter, id authz.FileID, a drivetree.Attributes,
 		return err
 	}
 
-	data, _ := tx.Get(VersionKey(id, v.Number))
-	var r versionRecord
-	if err := replication.Unmarshal(data, &r); err != nil {
-		return fmt.Errorf("file %s: %w", id, err)
+	if err := changeVersion(tx, id, v.Number, func(r *versionRecord) { r.Attributes = a }); err != nil {
+		return err
 	}
-
-	r.Attributes = a
-	save(tx, VersionKey(id, v.Number), r)
 	return drivetree.SetNewest(tx, id, drivetree.Newest{
 		Version:    v.Number,
 		Size:       v.Size,
-		Root:       r.Root,
+		Root:       v.Root.Bytes(),
 		Attributes: a,
 	}, actor)
 }
@@ -147,7 +145,8 @@ func Drop(tx Tx, id authz.FileID, plan DropPlan) (orphan cid.Cid, err error) {
 		if plan.duplicate == 0 { // no other version has the content, so release it
 			return removeVersion(tx, id, f, plan.Number, removalPermanent)
 		}
-		if _, err := loadVersion(tx, id, plan.duplicate); err != nil {
+		err := changeVersion(tx, id, plan.duplicate, func(r *versionRecord) { r.OfferedBy = r.OfferedBy.With(v.offeredBy) })
+		if err != nil {
 			return cid.Undef, err // the plan is out of date
 		}
 		tx.Put(indexKey, encodeNumber(plan.duplicate))

@@ -30,12 +30,15 @@ type preview struct {
 	// newAudiences caches what it reads, so the action must be complete before the first comparison.
 	oldAudiences, newAudiences *audience.Reader
 
-	change      *audience.Change
-	compared    map[authz.FileID]bool
-	moved       map[authz.FileID]bool // the entries whose records the action has changed
-	incomplete  bool
-	isConverted bool // a folder has become a shared one
-	endedLocks  []api.FileLock
+	change        *audience.Change
+	compared      map[authz.FileID]bool
+	moved         map[authz.FileID]bool // the entries whose records the action has changed
+	incomplete    bool
+	isConverted   bool // a folder has become a shared one
+	isRestricting bool
+	endedLocks    []api.FileLock
+
+	leftovers map[authz.AccountID]map[string]bool // see leftoversIn
 }
 
 // PreviewAccess reports who would gain or lose access through an action.
@@ -57,6 +60,7 @@ func (f *Folders) PreviewAccess(
 				change:       audience.NewChange(),
 				compared:     map[authz.FileID]bool{},
 				moved:        map[authz.FileID]bool{},
+				leftovers:    map[authz.AccountID]map[string]bool{},
 			}
 			p.after.transferLimit = 2 * maxImpactFiles
 			if err := p.run(action); err != nil {
@@ -143,6 +147,7 @@ func (p *preview) run(a api.AccessAction) error {
 	case a.Share && e.Shared == "":
 		return p.share(e.Entry)
 	case a.Restricted != nil:
+		p.isRestricting = *a.Restricted
 		return p.changeFolder(e, func(id authz.AccountID, actor drivetree.Actor) error {
 			if err := membership.PreviewAdditions(p.after.Tx, p.after.caller, id, a.Members, p.after.Now); err != nil {
 				return err
@@ -362,6 +367,7 @@ func (p *preview) changeMember(folder authz.AccountID, m api.FolderMember) error
 	}
 	clear(p.change.Gained.Members)
 	clear(p.change.Lost.Members)
+	clear(p.change.Remaining) // only some entries were compared
 	return nil
 }
 
@@ -432,8 +438,53 @@ func (p *preview) compare(source drivetree.Entry, result authz.FileID) error {
 		return err
 	}
 	p.compared[source.Resource().ID] = true
-	p.change.Compare(before, after)
-	return nil
+	drive := source.Drive
+	if len(p.after.transferred) > 0 {
+		moved, err := drivetree.EntryOfFolder(p.after, result)
+		if err == nil {
+			drive = moved.Drive
+		}
+	}
+	if p.isRestricting || drivetree.LeavesRestriction(p.after, drive, source.Drive) {
+		p.change.AddRemaining(before, after)
+	}
+
+	leftovers, err := p.leftoversIn(source.Drive)
+	if leftovers[string(source.Root)] { // a folder has no root
+		p.change.CompareLeavingCopy(before, after)
+	} else {
+		p.change.Compare(before, after)
+	}
+	return err
+}
+
+// leftoversIn returns the roots of the copies that the action leaves for the members of a drive.
+func (p *preview) leftoversIn(drive authz.AccountID) (map[string]bool, error) {
+	if roots, isKnown := p.leftovers[drive]; isKnown || len(p.after.transferred) == 0 {
+		return roots, nil
+	}
+	roots := map[string]bool{}
+	p.leftovers[drive] = roots
+	for _, team := range drivetree.TeamsOf(p.before, drive) {
+		for top, err := range drivetree.List(p.after, team, drivetree.Trash, "") {
+			if err != nil {
+				return nil, err
+			}
+			if top.Deleted.Before(p.after.Now.Truncate(time.Second)) {
+				break
+			}
+			if _, err := drivetree.FindAny(p.before, top.ID); err == nil || drivetree.IsHiddenInTrash(p.after, p.after.caller.Account, top.ID) {
+				continue
+			}
+			for e, err := range drivetree.Subtree(p.after, top) {
+				if err != nil {
+					return nil, err
+				}
+				roots[string(e.Root)] = true
+			}
+		}
+	}
+	return roots, nil
 }
 
 // compareCopy adds the readers that a version of source gets by being copied to result. Version 0 is the newest.
@@ -481,6 +532,12 @@ func (p *preview) describe() (result api.AccessChange, err error) {
 	}
 	pinned, pinnedErr := p.describeSet(before, audience.Set{Links: p.change.Frozen})
 	result.Pinned = pinned.Links
+	maps.DeleteFunc(p.change.Remaining, func(id authz.GrantID, _ *audience.Link) bool { return p.change.Frozen[id] != nil })
+	remaining, err := p.describeSet(before, audience.Set{Members: p.change.KeepCopy, Links: p.change.Remaining})
+	if err != nil {
+		return result, err
+	}
+	result.Remaining, result.KeepCopy = remaining.Links, remaining.Members
 	result.Lost, err = p.describeSet(before, p.change.Lost)
 	result.Omitted = after.DescribeOmissions(p.change.Omissions)
 	result.Kept = len(p.change.Kept)

@@ -318,7 +318,7 @@ func copyFile(
 		err := fmt.Errorf("%q: %w: a batch step cannot copy a folder", target.Name, api.ErrInvalidLocation)
 		return drivetree.Entry{}, errhint.Add(err, "use POST /api/v1/drive/{id}/copy")
 	}
-	if _, err := driveview.VisibleVersion(tx, actor.Account, target.ID, cmp.Or(s.Version, target.Version)); err != nil {
+	if _, err := filerecords.VisibleVersion(tx, actor.Account, target.ID, cmp.Or(s.Version, target.Version)); err != nil {
 		return drivetree.Entry{}, err
 	}
 	if err := blobs.EnforceQuota(tx, destDrive); err != nil {

@@ -109,7 +109,7 @@ func findSimilar(
 	// addIfReadable appends a version unless its content (identified by Root) is already listed. It reports whether
 	// the caller may read the version.
 	addIfReadable := func(file authz.FileID, number uint32) bool {
-		v, err := driveview.VisibleVersion(tx, caller.Account, file, number)
+		v, err := filerecords.VisibleVersion(tx, caller.Account, file, number)
 		if err != nil {
 			return false
 		}
@@ -213,7 +213,7 @@ func (f *Folders) ChunksOf(
 		if drivetree.RightOf(tx, caller.Account, owner) == driveview.NoRight {
 			return nil // the keys belong to the whole drive, so the member of a single file gets an empty list
 		}
-		v, err = driveview.VisibleVersion(tx, caller.Account, authz.FileID(id), number)
+		v, err = filerecords.VisibleVersion(tx, caller.Account, authz.FileID(id), number)
 		if err != nil {
 			return err
 		}

@@ -261,7 +261,7 @@ func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID
 		return created, err
 	}
 
-	v, err := driveview.VisibleVersion(tx, c.caller.Account, e.ID, e.Version)
+	v, err := filerecords.VisibleVersion(tx, c.caller.Account, e.ID, e.Version)
 	// Root is the hash of the content. Content that the drive already stores needs no more quota.
 	if err == nil && !filerecords.Stores(tx, destDrive, v.Root) {
 		err = blobs.EnforceQuota(tx, destDrive)
@@ -289,7 +289,7 @@ func (c *copyJob) copy(tx *replication.Tx, e drivetree.Entry, newID authz.FileID
 	if err := viewOf(tx, c.caller).RequireUnlocked(existing, c.now); err != nil {
 		return e, err
 	}
-	if err := filerecords.CopyOver(tx, v, destDrive, existing.ID, actor); err != nil {
+	if err := filerecords.CopyOver(tx, e.ID, v, destDrive, existing.ID, actor); err != nil {
 		return e, err
 	}
 	return drivetree.Find(tx, destDrive, existing.ID)

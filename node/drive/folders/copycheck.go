@@ -122,7 +122,7 @@ func (c *copyCheck) checkFolder(e drivetree.Entry, dest destination, existing *d
 
 // checkFile checks the copy of a file, and records the storage that it would add.
 func (c *copyCheck) checkFile(e drivetree.Entry, dest destination, existing *drivetree.Entry) error {
-	v, err := driveview.VisibleVersion(c.view.Tx, c.caller.Account, e.ID, e.Version)
+	v, err := filerecords.VisibleVersion(c.view.Tx, c.caller.Account, e.ID, e.Version)
 	if err != nil {
 		return err
 	}

@@ -70,6 +70,9 @@ type subtree struct {
 // addEvents merges the changes in a drive's feed into events, and returns the newest maxFolderEvents.
 func (s subtree) addEvents(ctx context.Context, tx *replication.Tx, events []feedEvent, drive authz.AccountID) ([]feedEvent, error) {
 	since := drivetree.JoinPosition(tx, drive, s.Account)
+	if start := drivetree.HistoryStart(tx, drive, s.Account); start.Index() > since.Index() {
+		since = start
+	}
 	if len(events) == maxFolderEvents && events[maxFolderEvents-1].position.Index() > since.Index() {
 		since = events[maxFolderEvents-1].position
 	}

@@ -166,7 +166,7 @@ func (v view) trash(drive authz.AccountID, after string) iter.Seq2[drivetree.Ent
 	return func(yield func(drivetree.Entry, error) bool) {
 		for e, err := range v.Filter(drivetree.List(v.Tx, drive, drivetree.Trash, after)) {
 			inside := false
-			if err == nil && !drivetree.IsHiddenLeftover(v.Tx, e.ID) {
+			if err == nil && !drivetree.IsHiddenInTrash(v.Tx, v.Account, e.ID) {
 				inside, err = v.InScope(e)
 			}
 			if err == nil && !inside {

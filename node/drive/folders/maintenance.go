@@ -210,6 +210,7 @@ func (f *Folders) maintainWithoutAges(ctx context.Context) error {
 	return errors.Join(
 		f.Members.SyncAllGroups(ctx),
 		f.Cluster.Migrate(ctx, "uploads", f.markOldUploads),
+		f.Cluster.Migrate(ctx, "trash", f.hideMovedOriginals),
 		f.Cluster.Migrate(ctx, "links", f.Links.DecideOldLinks),
 	)
 }

@@ -72,7 +72,10 @@ func (pv *pastView) driveState(drive authz.AccountID) (state drivetree.PastState
 	if cached, ok := pv.drives[drive]; ok {
 		return cached, nil
 	}
-	state, err = drivetree.AsOf(pv.Tx, drive, pv.at, pv.index)
+	start := func(drive authz.AccountID) drivetree.Position {
+		return drivetree.HistoryStart(pv.ledger, drive, pv.Account)
+	}
+	state, err = drivetree.AsOf(pv.Tx, drive, pv.at, pv.index, start)
 	if err == nil {
 		pv.drives[drive] = state
 	}
@@ -150,7 +153,7 @@ func (pv *pastView) list(entry driveview.Entry, after string) iter.Seq2[drivetre
 			return
 		}
 		for e, err := range pv.Filter(past.List(drive, folder, after)) {
-			if err == nil && e.Drive != drive && pv.IsOutOfReach(e.ID) {
+			if err == nil && (e.Drive != drive || past.HasChanged(e.ID)) && pv.IsOutOfReach(e.ID) {
 				continue
 			}
 			if err == nil && pv.Scope != "" {
@@ -169,17 +172,19 @@ func (pv *pastView) list(entry driveview.Entry, after string) iter.Seq2[drivetre
 }
 
 // withPastVersion fills in the details of the version that a file had, unless that is still its newest. If the version
-// was pruned, it uses the next one that remains.
+// was pruned, or the account may not see it, it uses the next one.
 func (pv *pastView) withPastVersion(e drivetree.Entry) (drivetree.Entry, error) {
-	// Root, the hash of the content, is already set if the past version is still the newest.
-	if e.Folder || e.Root != nil {
+	if e.Folder {
 		return e, nil
+	}
+	if file, _, err := filerecords.NewestIncludingTrash(pv.Tx, e.ID); err != nil || e.Root != nil && e.Version == file.Newest {
+		return e, err
 	}
 	for v, err := range filerecords.Versions(pv.Tx, e.ID) {
 		if err != nil {
 			return e, err
 		}
-		if v.Number >= e.Version && driveview.IsVisible(pv.Tx, pv.Account, e.ID, v) {
+		if v.Number >= e.Version && filerecords.IsVisible(pv.Tx, pv.Account, e.ID, v) {
 			e.Newest = drivetree.Newest{Version: v.Number, Size: v.Size, Root: v.Root.Bytes()}
 			e.Changed = v.Created.UTC()
 			return e, nil

@@ -52,7 +52,7 @@ func (f *Folders) open(
 		if number == 0 { // fails for a file in the trash
 			_, v, err = filerecords.Newest(tx, authz.FileID(file))
 		} else {
-			v, err = driveview.VisibleVersion(tx, caller.Account, authz.FileID(file), number)
+			v, err = filerecords.VisibleVersion(tx, caller.Account, authz.FileID(file), number)
 		}
 		if err != nil {
 			return err

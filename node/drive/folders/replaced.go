@@ -41,7 +41,10 @@ func (tx *Tx) CopyVersion(file, folder Item, name string) error {
 func (tx *Tx) copyVersion(file Item, folder authz.FileID, name string, id authz.FileID) (drivetree.Entry, error) {
 	step := api.DriveStep{Copy: file.ID, Version: file.Version, In: string(folder), Name: name}
 	copied, err := tx.step(step, []authz.FileID{id})
-	if err != nil || !drivetree.IsClosedBelow(tx, file.Resource, folder) {
+	if err != nil {
+		return copied, err
+	}
+	if err := drivetree.OmitWhereWithheld(tx, file.Resource.ID, copied.ID); err != nil || !drivetree.IsClosedBelow(tx, file.Resource, folder) {
 		return copied, err
 	}
 	return copied, drivetree.CopyClosures(tx, file.Resource, copied.ID)

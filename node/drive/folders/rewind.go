@@ -199,7 +199,7 @@ func (tx *Tx) restoreEntry(current, past drivetree.Entry, isFirstRound bool) err
 	if _, err := drivetree.Child(tx, past.Drive, past.Parent, past.Name); !isFirstRound && err == nil {
 		return nil // the entry has its old name already, or another entry keeps it
 	}
-	if !tx.view.mayReturn(current, past.Drive) {
+	if !tx.view.mayReturn(current, past.Drive) || drivetree.IsHiddenInTrash(tx, tx.caller.Account, current.ID) {
 		return nil // it has been moved since the plan was made
 	}
 	inside, err := tx.view.InScope(past)
@@ -216,7 +216,9 @@ func (tx *Tx) restoreEntry(current, past drivetree.Entry, isFirstRound bool) err
 		current, err = filerecords.PutBack(tx, past.Drive, past.ID, past.Parent, past.Name, actor)
 	} else if current, err = filerecords.Untrash(tx, current.Drive, current.ID, actor); err == nil {
 		name := drivetree.FreeName(tx, past.Drive, past.Parent, past.Name)
-		current, err = tx.transfer(current, parent.Resource(), name, filerecords.NewFileID())
+		current, err = filerecords.BringBack(tx, current.ID, tx.Now, func() (drivetree.Entry, error) {
+			return tx.transfer(current, parent.Resource(), name, filerecords.NewFileID())
+		})
 	}
 	switch {
 	case err != nil || !isFirstRound:

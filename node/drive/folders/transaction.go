@@ -261,7 +261,7 @@ func (tx *Tx) CopyOver(from, to Item) error {
 	tx.noteCopy(from.Resource.ID, v.Number)
 	from.ID = to.ID // the audit event has the destination's ID and the source's content
 	tx.replaced = append(tx.replaced, from)
-	return filerecords.CopyOver(tx.Tx, v, to.Resource.Drive, to.Resource.ID, drivetx.ActorOf(tx, tx.caller, tx.Now))
+	return filerecords.CopyOver(tx.Tx, from.Resource.ID, v, to.Resource.Drive, to.Resource.ID, drivetx.ActorOf(tx, tx.caller, tx.Now))
 }
 
 // SetAttributes changes the attributes of a file's newest version.

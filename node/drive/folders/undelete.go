@@ -18,13 +18,12 @@ import (
 	"github.com/valise-mail/valise/node/drive/driveview"
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/drive/membership"
-	"github.com/valise-mail/valise/node/links/audience"
 	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
 // This file restores a user's deletions for the help desk, which cannot see the files. A file may have been deleted to keep it from
-// someone, so each link that would serve it again is closed first.
+// someone, so its own links are closed first, and no link to a folder around it gets it without having offered it.
 
 // An undeletion is the plan of one request.
 type undeletion struct {
@@ -42,6 +41,9 @@ func (a Admin) Undelete(ctx context.Context, r api.UndeleteRequest) (result api.
 	user, err := a.Account(ctx, r.Account)
 	if err != nil {
 		return result, records.WithHint(err)
+	}
+	if err := a.Cluster.RequireFormat(replication.Format070, "restore a user's deletions"); err != nil { // others serve them through any link
+		return result, err
 	}
 	if err := a.Cluster.CatchUp(ctx); err != nil {
 		return result, records.WithHint(err)
@@ -85,11 +87,15 @@ func (a Admin) planUndeletion(tx *replication.Tx, user authz.AccountID, r api.Un
 				break
 			}
 			isUsers := drivetree.CurrentAccount(tx, cmp.Or(e.DeletedBy, drive)) == user
-			if !isUsers || e.Deleted.After(r.Until) || drivetree.IsHiddenLeftover(tx, e.ID) {
+			teams, err := drivetree.DeletedFor(tx, e.ID)
+			if err != nil {
+				return nil, err
+			}
+			if !isUsers || e.Deleted.After(r.Until) || slices.Equal(teams, drivetree.Nobody()) {
 				continue
 			}
 			plan.left++
-			gains, err := a.wouldGainAccess(tx, e)
+			gains, err := a.wouldGainAccess(tx, e, teams)
 			if err != nil {
 				return nil, err
 			}
@@ -122,8 +128,12 @@ func destinationOf(tx authz.Reader, e drivetree.Entry) drivetree.Entry {
 	return top
 }
 
-// wouldGainAccess reports whether the requester is a member of a file in an entry, and cannot read it in the trash.
-func (a Admin) wouldGainAccess(tx authz.Reader, top drivetree.Entry) (bool, error) {
+// wouldGainAccess reports whether an entry is not the history of all who can open its drive, or whether the requester is a member
+// of a file in it, and cannot read that in the trash.
+func (a Admin) wouldGainAccess(tx authz.Reader, top drivetree.Entry, teams drivetree.Teams) (bool, error) {
+	if isSeenByAll, err := teams.Cover(tx, top.Drive, top.Deleted); err != nil || !isSeenByAll {
+		return true, err
+	}
 	for e, err := range drivetree.Subtree(tx, top) {
 		if err != nil || a.By == "" {
 			return false, err
@@ -137,26 +147,10 @@ func (a Admin) wouldGainAccess(tx authz.Reader, top drivetree.Entry) (bool, erro
 	return false, nil
 }
 
-// linksToClose returns the closures of the links to the entries, to anything in them, and to the folders that they return to.
+// linksToClose returns the closures of the links to the entries, and to anything in them.
 func (a Admin) linksToClose(tx *replication.Tx, plan *undeletion) (map[authz.GrantID]*closure.Closure, error) {
 	now, closures := a.Cluster.Now(), map[authz.GrantID]*closure.Closure{}
-	add := func(g *authz.Grant) *closure.Closure {
-		if closures[g.ID] == nil {
-			closures[g.ID] = &closure.Closure{Subject: closure.Link, ID: g.ID.String(), Reason: closure.Undeleted, Since: now}
-		}
-		return closures[g.ID]
-	}
-	audiences := audience.NewLinkReader(tx, audience.Conditions{Now: now})
 	for _, top := range plan.entries {
-		around, err := audiences.Of(destinationOf(tx, top))
-		if err != nil {
-			return nil, err
-		}
-		for _, l := range around.Links() {
-			if !l.Grant.UploadOnly {
-				add(&l.Grant).AddDifference(string(top.ID))
-			}
-		}
 		for e, err := range drivetree.Subtree(tx, top) {
 			if err != nil {
 				return nil, err
@@ -166,7 +160,7 @@ func (a Admin) linksToClose(tx *replication.Tx, plan *undeletion) (map[authz.Gra
 					return nil, err
 				}
 				if linkstate.Shares(&g, e.ID, now) {
-					add(&g)
+					closures[g.ID] = &closure.Closure{Subject: closure.Link, ID: g.ID.String(), Reason: closure.Undeleted, Since: now}
 				}
 			}
 		}
@@ -196,12 +190,12 @@ func (a Admin) closeLinks(ctx context.Context, plan *undeletion) (count int, err
 			return err
 		}
 		adminlog.Record(tx, event.WithNewKey().OfGrant(g))
-		return errors.Join(closure.Put(tx, *closures[ids[i]]), a.notifyOfUndeletion(tx, plan, g.Account))
+		return errors.Join(closure.Put(tx, *closures[ids[i]]), a.notifyOfUndeletion(tx, plan, drivetree.Successor(tx, g.Account)))
 	})...)
 }
 
 // restoreDeleted leaves the entries in the trash whose folder has been deleted or has moved to another drive since the plan was
-// made, and returns their number. Other links than the closed ones could serve them.
+// made, or has got other members, and returns their number.
 func (a Admin) restoreDeleted(ctx context.Context, plan *undeletion) (overtaken int, _ error) {
 	event, actor := a.NewEvent(adminlog.FileUndeleted), drivetree.Actor{Account: a.By, At: a.Cluster.Now()}
 	isOvertaken := make([]bool, len(plan.entries))
@@ -216,6 +210,14 @@ func (a Admin) restoreDeleted(ctx context.Context, plan *undeletion) (overtaken 
 		}
 		isOvertaken[i] = current.Drive != e.Drive || drivetree.TrashedAncestor(tx, destinationOf(tx, e).ID) != ""
 		if err != nil || isOvertaken[i] {
+			return err
+		}
+		teams, err := drivetree.DeletedFor(tx, e.ID)
+		if err != nil || teams == nil {
+			return err
+		}
+		isSeenByAll, err := teams.Cover(tx, e.Drive, e.Deleted)
+		if isOvertaken[i] = !isSeenByAll; err != nil || !isSeenByAll {
 			return err
 		}
 		if _, err := filerecords.Untrash(tx, e.Drive, e.ID, actor); err != nil {

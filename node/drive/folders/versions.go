@@ -42,11 +42,15 @@ func (f *Folders) Versions(
 			return err
 		}
 
+		isManager := drivetree.RightOf(tx, caller.Account, owner) == drivetree.Manage
 		for v, err := range filerecords.Versions(tx, authz.FileID(file)) {
 			if err != nil {
 				return err
 			}
-			if !driveview.IsVisible(tx, caller.Account, authz.FileID(file), v) {
+			if !filerecords.IsVisible(tx, caller.Account, authz.FileID(file), v) {
+				if isManager {
+					result.Hidden = append(result.Hidden, api.HiddenVersion{Version: v.Number, Size: v.Size})
+				}
 				continue
 			}
 			author := driveview.DisplayName(tx, cmp.Or(v.By, owner))
@@ -62,6 +66,7 @@ func (f *Folders) Versions(
 			})
 		}
 		slices.Reverse(result.Versions)
+		slices.Reverse(result.Hidden)
 		return nil
 	})
 	return result, err
@@ -96,7 +101,7 @@ func (f *Folders) Restore(
 		if err := viewOf(tx, caller).RequireUnlocked(e.Entry, now); err != nil {
 			return err
 		}
-		if _, err := driveview.VisibleVersion(tx, caller.Account, id, number); err != nil {
+		if _, err := filerecords.VisibleVersion(tx, caller.Account, id, number); err != nil {
 			return err
 		}
 		if err := filerecords.RestoreVersion(tx, e.Drive, id, number, drivetx.ActorOf(tx, caller, now)); err != nil {
@@ -135,7 +140,7 @@ func (f *Folders) NameVersion(ctx context.Context, caller authtypes.Caller, file
 		if err := e.Require(drivetree.Write); err != nil {
 			return err
 		}
-		if _, err := driveview.VisibleVersion(tx, caller.Account, e.ID, number); err != nil {
+		if _, err := filerecords.VisibleVersion(tx, caller.Account, e.ID, number); err != nil {
 			return err
 		}
 		return filerecords.NameVersion(tx, authz.FileID(file), number, name)
@@ -147,7 +152,7 @@ const maxVersionName = 200 // bytes
 
 var errVersionLinked = errkind.Errorf(errkind.Blocked, "an active link serves this version")
 
-// DeleteVersion permanently deletes an older version, unless an active link serves it.
+// DeleteVersion permanently deletes an older version, unless an active link serves it. The caller need not see it.
 func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, file string, number uint32) error {
 	now, id := f.Cluster.Now(), authz.FileID(file)
 	var root cid.Cid // set by authorize
@@ -162,7 +167,7 @@ func (f *Folders) DeleteVersion(ctx context.Context, caller authtypes.Caller, fi
 		if err := e.Require(drivetree.Manage); err != nil {
 			return err
 		}
-		v, err := driveview.VisibleVersion(tx, caller.Account, id, number)
+		v, err := filerecords.VersionByNumber(tx, id, number)
 		if err != nil {
 			return err
 		}

@@ -187,7 +187,7 @@ func TestPreviewOfRewind(t *testing.T) {
 
 	ann.NewLink(moved.ID, api.Terms{})
 	ann.NewLink(edited.ID, api.Terms{})
-	wantPreview(ann, api.AccessAction{Rewind: at}, "+link Edited", "+link Moved")
+	wantPreview(ann, api.AccessAction{Rewind: at}, "omits restored Edited/b.txt", "omits restored Moved/a.txt")
 }
 
 func TestOwnerIsToldThatLinksOmitSharedFolders(t *testing.T) {
@@ -268,7 +268,7 @@ func TestMarkDoesNotReadMoreAsLinksAreAdded(t *testing.T) {
 	}
 	ann.NewLink(file.ID, many)
 	ann.NewLink(ann.Apply(api.DriveStep{Make: "Other"}).ID, many)
-	if after := nodetest.ReadLedger(t, n, countReads); after != before {
+	if after := nodetest.ReadLedger(t, n, countReads); after > before {
 		t.Errorf("a mark took %d reads, and %d with more links", before, after)
 	}
 }

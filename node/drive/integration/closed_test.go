@@ -163,7 +163,7 @@ func TestWithheldAttachmentReachesNeitherRecipientsNorAuditors(t *testing.T) {
 	closeEntry(t, n, file, true, ann)
 
 	for what, err := range map[string]error{
-		"update the message": errOf(n.UserAPI().Links.UpdateMessage(ctx, ann.Caller(), file, link.Link, false, nil)),
+		"update the message": errOf(n.UserAPI().Links.UpdateMessage(ctx, ann.Caller(), file, link.Link, filerecords.Choice{}, nil)),
 		"read the message":   errOf(n.Links.ReadMessage(ctx, n.Operator(), string(mail.SentMessage.ID))),
 	} {
 		if !errors.Is(err, drivetree.ErrWithheld) {

@@ -50,13 +50,13 @@ func TestLinkForColleaguesIsNotOpenToOutsiders(t *testing.T) {
 		api.DomainRequest{Domain: "example.org", NextHop: server, TLS: "none", PassThrough: true}))
 	ann.Outsiders = true
 
-	internal := api.Terms{To: []string{bob.Address}, Verification: true}
+	internal := api.Terms{To: []string{bob.Address}, Verification: true, Newest: true}
 	folder := ann.Apply(api.DriveStep{Make: "Team"})
-	ann.NewLink(folder.ID, internal)
+	ann.NewLink(folder.ID, api.Terms{To: internal.To, Verification: true})
 	for name, terms := range map[string]api.Terms{
 		"internal":   internal,
-		"unverified": {To: internal.To, Open: true},
-		"mixed":      {To: []string{bob.Address, "guest@example.net"}, Verification: true},
+		"unverified": {To: internal.To, Open: true, Newest: true},
+		"mixed":      {To: []string{bob.Address, "guest@example.net"}, Verification: true, Newest: true},
 	} {
 		file := ann.Save(folder.ID, name, name)
 		ann.NewLink(file.ID, internal)

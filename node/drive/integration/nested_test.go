@@ -169,7 +169,8 @@ func TestRestrictedSubfolderIsHiddenEverywhere(t *testing.T) {
 		return count
 	}
 	nodetest.WantEqual(t, "the trash of HR", countTrash(d.bob, d.hr), 30)
-	nodetest.WantEqual(t, "the trash of Salaries", countTrash(d.cat, d.salaries), 31)
+	nodetest.WantEqual(t, "the trash of Salaries", countTrash(d.ann, d.salaries), 31)
+	nodetest.WantEqual(t, "that trash for a new member", countTrash(d.cat, d.salaries), 0)
 	if got := nodetest.Unzip(t, []byte(nodetest.FetchLink(t, link))); reveals(got) {
 		t.Errorf("the link serves %q", got)
 	}

@@ -129,7 +129,7 @@ func (o *observer) describeFile(e drivetree.Entry, path string) {
 			o.access[name+" edits "+nameOfContent(e.Size)] = true
 		}
 		for _, v := range versions {
-			if driveview.IsVisible(o.tx, account, e.ID, v) {
+			if filerecords.IsVisible(o.tx, account, e.ID, v) {
 				o.access[name+" reads "+nameOfContent(v.Size)] = true
 			}
 		}

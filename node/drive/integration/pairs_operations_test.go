@@ -176,6 +176,9 @@ var linkOperations = slices.Concat(
 	atomically("change a link", func(s *scene) int {
 		return s.call(s.ann, "PATCH /links/{id}", api.LinkChange{Expires: s.earlier.AddDate(0, 1, 0)}, s.planLink.ID)
 	}),
+	atomically("address a draft's link", func(s *scene) int {
+		return s.call(s.ann, "PUT /links/{id}/recipients", api.DraftRecipients{To: []string{"guest@example.net"}}, s.draftLink.ID)
+	}),
 	inSteps("replace a link's file", func(s *scene) int {
 		return s.call(s.ann, "POST /links/{id}/replace", api.Replacement{With: s.spareFile.ID}, s.pinnedLink.ID)
 	}),

@@ -43,10 +43,10 @@ type scene struct {
 	team, project, inner, open, other, spare, secret, archive, private, sub, desk string // folders
 	plan, memo, spareFile, nestedFile, draft, old, oldFolder                      api.DriveEntry
 
-	planLink, pinnedLink, request api.SharedLink
-	davToken                      string    // of Ann's lock on notes.txt
-	davTag                        string    // of plan.txt
-	earlier                       time.Time // before the second version of plan.txt and the deletions
+	planLink, pinnedLink, request, draftLink api.SharedLink
+	davToken                                 string    // of Ann's lock on notes.txt
+	davTag                                   string    // of plan.txt
+	earlier                                  time.Time // before the second version of plan.txt and the deletions
 
 	director *director
 	ledger   map[string][]byte // at the start
@@ -149,6 +149,9 @@ func (s *scene) furnish(clock *stoppedClock) {
 	s.pinnedLink = link(s.plan.ID, api.Terms{Pinned: true, Downloads: 2})
 	s.request = link(s.project, api.Terms{FileRequest: true})
 	link(s.project, api.Terms{})
+	var chosen api.ShareResponse
+	must.OK(s.t, ann.Call(ctx, driveapi.Request{Method: http.MethodPost, Path: "files/" + s.draft.ID + "/choose"}, api.Terms{Downloads: 3}, &chosen))
+	s.draftLink = chosen.Links[0]
 
 	clock.advance(time.Minute)
 	s.earlier = clock.now()

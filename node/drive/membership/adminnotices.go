@@ -11,8 +11,10 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/ledger/records"
+	"github.com/valise-mail/valise/node/cluster/operator"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/driveview"
+	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/node/mailbox"
 	"github.com/valise-mail/valise/node/mailbox/notices"
 	"github.com/valise-mail/valise/node/storage/blobs"
@@ -89,6 +91,12 @@ func (s *Members) sendAdminNotice(ctx context.Context, to authz.Address, changes
 				}
 				continue
 			}
+			if n.Topic == drivetree.TopicLinkStopped {
+				if line := describeStoppedLink(tx, n); line != nil && account.CanLogIn() {
+					lines = append(lines, line)
+				}
+				continue
+			}
 			// The user may have left a folder since, or the address may have a new owner.
 			isConcerned := n.Topic == drivetree.TopicUndeleted || drivetree.RightOf(tx, mail.Account, n.Drive) > driveview.NoRight
 			if account.CanLogIn() && isConcerned {
@@ -120,6 +128,21 @@ func describeLock(topic, file, user string) func(i18n.Lang) string {
 			return lang.T("mail.lock.broken", "user", user, "name", i18n.Printable(file))
 		}
 		return lang.T("mail.lock.conflict", "user", user, "name", i18n.Printable(file))
+	}
+}
+
+// describeStoppedLink returns nil if the link has been deleted since.
+func describeStoppedLink(tx authz.Reader, n drivetree.Notice) func(i18n.Lang) string {
+	id, _ := authz.ParseGrantID(string(n.Drive))
+	g, err := authz.LoadGrant(tx, id)
+	if err != nil {
+		return nil
+	}
+	to, _ := linkstate.Addressees(tx, g.SentMessage) // the notice is useful without them
+	user, name := driveview.DisplayName(tx, n.About), i18n.Printable(g.Files[0].Name)
+	return func(lang i18n.Lang) string {
+		recipients := cmp.Or(strings.Join(operator.AddressStrings(to), ", "), lang.T("drive.links.anyone"))
+		return lang.T("mail.admin_change.link_stopped", "user", user, "name", name, "recipients", recipients)
 	}
 }
 

@@ -19,7 +19,6 @@ func TestGoldenRecords(t *testing.T) {
 	}{
 		{notice{Entries: []authz.FileID{"f"}, More: 2, At: at}, "a3018161660202031a6b49d200"},
 		{drivetree.Returns{Count: 3, Last: at}, "a20103021a6b49d200"},
-		{authz.GrantFile{File: "f", Returns: 3}, "a6016166026003f6040005001103"},
 	} {
 		encoded, err := replication.Marshal(golden.record)
 		if got := hex.EncodeToString(encoded); err != nil || got != golden.want {

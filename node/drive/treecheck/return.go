@@ -63,7 +63,7 @@ func (s *survey) add(tx *replication.Tx, e drivetree.Entry) error {
 	return nil
 }
 
-// mover returns the account on whose behalf the orphan changes drives. It keeps seeing the older versions that a move hides.
+// mover returns the account on whose behalf the orphan changes drives.
 func (s survey) mover(tx authz.Reader) authz.AccountID {
 	_, isPersonal := tx.Get(authz.AccountKey(s.Drive))
 	if !isPersonal && len(s.authors) == 1 {
@@ -131,7 +131,11 @@ func (c *Checker) returnOrphan(ctx context.Context, found drivetree.Entry) error
 		if err != nil {
 			return drivetree.Resource{}, err
 		}
-		return drivetree.RecoveredFolder(tx, keeper, folderID, now)
+		folder, err := drivetree.RecoveredFolder(tx, keeper, folderID, now)
+		if err != nil || folder.ID != folderID {
+			return folder, err
+		}
+		return folder, filerecords.Withhold(tx, folderID, nil, now) // so that links do not show an empty folder
 	})
 }
 

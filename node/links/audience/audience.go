@@ -44,6 +44,8 @@ type Link struct {
 
 	OffersSent     bool // it is a link to a file, and serves the version with which it was created
 	ColleaguesOnly bool
+
+	access linkstate.Access // of a link to a folder
 }
 
 // A linkSet holds links that serve the same entries, so that each entry is checked once for all of them.
@@ -52,7 +54,7 @@ type linkSet struct {
 	links  []*Link
 }
 
-// An Omission is a shared folder, or the received files of a folder, that links do not serve.
+// An Omission is a shared folder, the received files of a folder, or a restored entry that links do not serve.
 type Omission struct {
 	Reason string // as in api.Omission
 	Folder authz.FileID
@@ -175,6 +177,12 @@ func (r *Reader) loadFolder(folder drivetree.Resource) (*Audience, error) {
 			}
 			a.readers = slices.Clip(above.readers)
 			a.inTrash = above.inTrash
+			if a.inTrash {
+				a.Members, err = r.readersInTrash(a.Members, folder)
+				if err != nil {
+					return nil, err
+				}
+			}
 			if nested.Inherits() {
 				a.Omissions = slices.Clip(above.Omissions)
 			}
@@ -230,6 +238,32 @@ func membersOf(grantees []drivetree.Grantee, through string) (members []Member) 
 	return members
 }
 
+// readersInTrash returns the members of a drive who may see a deleted entry. If some of a group may not, the others replace it.
+func (r *Reader) readersInTrash(members []Member, deleted drivetree.Resource) (readers []Member, _ error) {
+	isHidden := func(account authz.AccountID) bool { return drivetree.IsHiddenInTrash(r.tx, account, deleted.ID) }
+	for _, m := range members {
+		if !m.Group {
+			if m.Account == "" || !isHidden(m.Account) { // an invited address may join the team
+				readers = append(readers, m)
+			}
+			continue
+		}
+		accounts, err := drivetree.GroupMembers(r.tx, m.Ref())
+		if err != nil && !errors.Is(err, drivetree.ErrNoGroup) {
+			return nil, err
+		}
+		if !slices.ContainsFunc(accounts, isHidden) {
+			readers = append(readers, m)
+			continue
+		}
+		for _, account := range slices.DeleteFunc(accounts, isHidden) {
+			m.Grantee = drivetree.Grantee{Account: account, Name: auditlog.AddressOf(r.tx, string(account)), Right: m.Right}
+			readers = append(readers, m)
+		}
+	}
+	return readers, nil
+}
+
 // inherited returns the part of the parent folder's audience that reaches e.
 func (r *Reader) inherited(e drivetree.Entry) (*Audience, error) {
 	parent, err := r.ofFolder(drivetree.Resource{Drive: e.Drive, ID: e.Parent})
@@ -237,11 +271,19 @@ func (r *Reader) inherited(e drivetree.Entry) (*Audience, error) {
 		return nil, err
 	}
 	a := &Audience{Members: parent.Members, inTrash: parent.inTrash}
+	if e.Parent == drivetree.Trash {
+		a.Members, err = r.readersInTrash(a.Members, drivetree.Resource{Drive: e.Drive, ID: e.ID})
+		return a, err
+	}
 	for _, set := range parent.readers {
 		_, err := set.access.VisibleEntry(r.tx, e)
 		switch {
-		case err == nil:
+		case err == nil && len(e.Withheld) == 0:
 			a.readers = append(a.readers, set)
+		case err == nil:
+			if err := a.addUnlessWithheld(r.tx, set, e); err != nil {
+				return nil, err
+			}
 		case !errors.Is(err, drivetree.ErrNotFound):
 			return nil, err
 		case e.Shared != "" && !drivetree.IsOpenSubfolder(r.tx, e):
@@ -256,10 +298,43 @@ func (r *Reader) inherited(e drivetree.Entry) (*Audience, error) {
 			}
 		}
 	}
-	if len(a.readers) == len(parent.readers) && len(parent.requests) == 0 {
+	if len(a.readers) == len(parent.readers) && len(parent.requests)+len(e.Withheld) == 0 {
 		return parent, nil
 	}
 	return a, nil
+}
+
+// addUnlessWithheld adds the links of a set as far as they serve an entry that has come back.
+func (a *Audience) addUnlessWithheld(tx authz.Reader, set linkSet, e drivetree.Entry) error {
+	serving := linkSet{access: set.access}
+	var lacking []*Link
+	for _, l := range set.links {
+		if !l.access.Withholds(e) {
+			serving.links = append(serving.links, l)
+			continue
+		}
+		lacking = append(lacking, l)
+		served, err := l.access.VisibleEntry(tx, e)
+		if errors.Is(err, drivetree.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		kept := *l
+		kept.Pinned, kept.Cause = true, authz.PinnedByOlder
+		if !bytes.Equal(served.Root, e.Root) {
+			kept.Outdated, kept.OlderVersion = true, served.Version
+		}
+		serving.links = append(serving.links, &kept)
+	}
+	if len(serving.links) > 0 || len(set.links) == 0 { // see Reader.assumedLink
+		a.readers = append(a.readers, serving)
+	}
+	if len(lacking) > 0 {
+		a.Omissions = append(a.Omissions, Omission{api.OmittedRestored, e.Resource().ID, lacking})
+	}
+	return nil
 }
 
 // withOwn adds an entry's own members and links to the audience that it inherits.
@@ -330,10 +405,11 @@ func (r *Reader) ownLinks(e drivetree.Entry) (readers []linkSet, requests []*Lin
 		if served := file.Default(); link.OlderVersion == 0 && !bytes.Equal(served.Root.Bytes(), e.Root) {
 			link.OlderVersion = served.Number
 		}
-		i := slices.IndexFunc(readers, func(set linkSet) bool { return set.access == file.Access })
+		link.access = file.Access
+		i := slices.IndexFunc(readers, func(set linkSet) bool { return set.access == file.Access.Shared() })
 		if i < 0 {
 			i = len(readers)
-			readers = append(readers, linkSet{access: file.Access})
+			readers = append(readers, linkSet{access: file.Access.Shared()})
 		}
 		readers[i].links = append(readers[i].links, link)
 		if r.firstLinkOnly && !e.Folder && !link.ColleaguesOnly {

@@ -3,9 +3,11 @@ package audience
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 )
 
@@ -15,6 +17,8 @@ type Change struct {
 	Omissions    []Omission              // new ones
 	Kept         map[authz.GrantID]bool  // mailed links that do not serve a new version
 	Frozen       map[authz.GrantID]*Link // links that keep working, but not with later changes
+	Remaining    map[authz.GrantID]*Link // links that keep working, although an entry is meant for fewer people
+	KeepCopy     map[string]Member       // members who lose an entry, except for a copy in their trash
 	OfferSent    map[*Link]bool          // links that still offer the version that was sent of an overwritten file
 
 	compared map[[2]*Audience]bool
@@ -33,6 +37,7 @@ func NewChange() *Change {
 	return &Change{
 		Gained: newSet(), Lost: newSet(),
 		Kept: map[authz.GrantID]bool{}, Frozen: map[authz.GrantID]*Link{}, OfferSent: map[*Link]bool{},
+		Remaining: map[authz.GrantID]*Link{}, KeepCopy: map[string]Member{},
 		compared: map[[2]*Audience]bool{},
 	}
 }
@@ -47,6 +52,45 @@ func (c *Change) Compare(before, after *Audience) {
 	c.CompareCopy(before, after)
 	c.AddLost(before, after)
 	c.addFrozen(before, after)
+	if len(lostMembers(before, after)) > 0 {
+		c.AddRemaining(before, after)
+	}
+}
+
+// CompareLeavingCopy is Compare for an entry of which its folder's members keep a copy in their trash.
+func (c *Change) CompareLeavingCopy(before, after *Audience) {
+	lostBefore := maps.Clone(c.Lost.Members)
+	c.Compare(before, after)
+	for name, m := range lostMembers(before, after) {
+		isOnFolder := func(m Member) bool { return m.Name == name && m.Through == api.ThroughFolder }
+		if !slices.ContainsFunc(before.Members, isOnFolder) {
+			continue
+		}
+		c.KeepCopy[name] = m
+		if _, losesMore := lostBefore[name]; !losesMore {
+			delete(c.Lost.Members, name)
+		}
+	}
+	delete(c.compared, [2]*Audience{before, after}) // another entry with these audiences may leave no copy
+}
+
+func lostMembers(before, after *Audience) map[string]Member {
+	lost := newSet()
+	lost.addDifference(&Audience{Members: before.Members}, &Audience{Members: after.Members})
+	return lost.Members
+}
+
+// AddRemaining notes the links that serve an entry both before and after an action.
+func (c *Change) AddRemaining(before, after *Audience) {
+	served := map[authz.GrantID]bool{}
+	for _, l := range before.Links() {
+		served[l.Grant.ID] = true
+	}
+	for _, l := range after.Links() {
+		if served[l.Grant.ID] && !l.Grant.Archived && !l.Grant.UploadOnly {
+			c.Remaining[l.Grant.ID] = l
+		}
+	}
 }
 
 // AddLost is the part of Compare that concerns those who lose access.

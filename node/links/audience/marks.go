@@ -27,7 +27,7 @@ func (m Marker) Mark(e drivetree.Entry) (api.Outsiders, error) {
 	mark := api.Outsiders{Read: a.outsidersCanRead(), Upload: slices.ContainsFunc(a.requests, (*Link).admitsOutsiders)}
 	mark.ColleaguesOnly = len(a.readers) > 0 && !mark.Read
 	for _, o := range a.Omissions {
-		if !e.Folder || o.Reason == api.OmittedShared { // a folder that receives files is itself served
+		if !e.Folder || o.Reason != api.OmittedReceived { // a folder that receives files is itself served
 			mark.Omitted = o.Reason
 		}
 	}

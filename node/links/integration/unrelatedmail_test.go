@@ -215,7 +215,7 @@ func TestMessagesFromTheDriveKeepTheirVersion(t *testing.T) {
 	}
 
 	change := must.Value[api.AccessChange](t)(ann.PreviewAccess(t.Context(), api.AccessAction{ID: file, Upload: true}))
-	if got := strings.Join(change.Warnings, " "); !strings.Contains(got, "3 mailed links keep their version") {
+	if got := strings.Join(change.Warnings, " "); !strings.Contains(got, "3 sent links keep their version") {
 		t.Errorf("got the warnings %q", got)
 	}
 	ann.Save("", "offer.txt", "draft")

@@ -34,7 +34,9 @@ func mailOffer(e nodetest.Employee, messageID string, terms links.Terms) links.S
 	s.Files = append(s.Files, nodetest.PrepareShare(e.T, e.Node, e.ID, "salaries.txt", "salaries").Files...)
 	s.SentMessage.MessageID = messageID
 	s.Terms = terms
-	s.Terms.To = []authz.Address{guest}
+	if terms.To == nil {
+		s.Terms.To = []authz.Address{guest}
+	}
 	shared := must.Value[links.Shared](e.T)(e.Node.Links.Share(e.T.Context(), s))
 	nodetest.Eventually(e.T, "the attachments to appear", func() bool {
 		return e.CanOpen(string(shared.IDs[0])) && e.CanOpen(string(shared.IDs[1]))
@@ -206,6 +208,8 @@ func TestPagePromisesOnlyUpdatesThatItGets(t *testing.T) {
 	link := mailOffer(ann, "1", links.Terms{}).Files[0]
 	tab.Open(link).WantText(promise)
 	mailOffer(ann, "2", links.Terms{})
+	tab.Open(link).WantText(promise)
+	mailOffer(ann, "3", links.Terms{To: []authz.Address{"other@example.net"}})
 	wantNoText(t, tab.Open(link).WantText("as it was sent"), promise, "It will not change")
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/cluster/operator"
+	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/links"
 	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/replication"
@@ -129,7 +130,7 @@ func (s *Notifier) addChoice(tx *replication.Tx, d *Decision, link questionLink,
 	now := s.Core.Cluster.LinkTime()
 	g, err := authz.LoadGrant(tx, link.Grant)
 	c := Choice{ID: g.ID.String(), Expired: !g.Ended(now).IsZero(), HasPassword: g.Password != "", grant: g.ID}
-	if errors.Is(err, authz.ErrNotFound) || linkstate.IsRevoked(&g) || c.Expired && (link.Exposed || g.Account != d.Account) {
+	if errors.Is(err, authz.ErrNotFound) || linkstate.IsRevoked(&g) || c.Expired && (link.Exposed || drivetree.Successor(tx, g.Account) != d.Account) {
 		return ErrLinkEnded
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/ledger/records"
 	"github.com/valise-mail/valise/node/cluster/operator"
+	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/links"
 	"github.com/valise-mail/valise/node/links/linksettings"
 	"github.com/valise-mail/valise/node/links/linkstate"
@@ -43,7 +44,7 @@ func (s *Notifier) forwardSharing(
 		return sharing, nil, err
 	}
 	now := s.Core.Cluster.LinkTime()
-	isOwner, hasExpired := q.Account == link.Account, !link.Ended(now).IsZero()
+	isOwner, hasExpired := q.Account == drivetree.Successor(tx, link.Account), !link.Ended(now).IsZero()
 	g = link
 	if !isOwner {
 		g = grantForMailbox(tx, link, q.Address, now)
@@ -51,8 +52,12 @@ func (s *Notifier) forwardSharing(
 	if g == nil || g.UploadOnly || len(link.Forwards) >= maxForwards {
 		return sharing, nil, ErrCannotForward
 	}
-	// A recipient may not know the password, and must not multiply a limit or give access to a folder's future files.
-	if !isOwner && (hasExpired || g.Password != "" || g.MaxDownloads > 0 || linkstate.HasFolder(g)) {
+	// A recipient may not know the password, and must not multiply a limit.
+	if !isOwner && (hasExpired || g.Password != "" || g.MaxDownloads > 0) {
+		return sharing, nil, ErrCannotForward
+	}
+
+	if q.Account != g.Account && linkstate.HasFolder(g) { // only its owner can give access to a folder's future files
 		return sharing, nil, ErrCannotForward
 	}
 
@@ -88,7 +93,7 @@ func filesToForward(tx authz.Reader, g *authz.Grant, isOwner bool, now time.Time
 		if !state.Serves(f.ID) {
 			continue
 		}
-		if isOwner && !links.MayShare(tx, g.Account, g.Files[i]) {
+		if isOwner && !links.MayShare(tx, drivetree.Successor(tx, g.Account), g.Files[i]) {
 			return nil, ErrCannotForward // the user was removed from its shared folder
 		}
 		if !links.MayLinkOutsiders(tx, g.Account, f.ID) {
@@ -102,7 +107,8 @@ func filesToForward(tx authz.Reader, g *authz.Grant, isOwner bool, now time.Time
 			version = f.Sent
 		}
 		if version.Number > 0 || f.Folder.Folder {
-			files = append(files, links.File{Name: g.Files[i].Name, ExistingID: f.ID, ExistingRoot: version.Root})
+			source := cmp.Or(g.Files[i].PassedOnFrom, g.SentMessage)
+			files = append(files, links.File{Name: g.Files[i].Name, ExistingID: f.ID, ExistingRoot: version.Root, PassedOnFrom: source})
 		}
 	}
 	if len(files) == 0 {

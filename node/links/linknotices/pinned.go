@@ -9,7 +9,9 @@ import (
 	"github.com/valise-mail/valise/authz"
 	"github.com/valise-mail/valise/internal/i18n"
 	"github.com/valise-mail/valise/internal/ledger/timeline"
+	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/filerecords"
+	"github.com/valise-mail/valise/node/links"
 	"github.com/valise-mail/valise/node/mailbox"
 	"github.com/valise-mail/valise/node/mailbox/notices"
 	"github.com/valise-mail/valise/replication"
@@ -20,21 +22,26 @@ const (
 	maxPinsInNotice = 500
 )
 
-// DuePinNotices lists an email for each user whose live links have been pinned or closed.
+// DuePinNotices lists an email for each user whose live links have been pinned or closed, and one for restored files that their
+// folder links lack.
 func (s *Notifier) DuePinNotices(_ context.Context, now time.Time) (due []notices.Notice, err error) {
-	byAccount := map[authz.AccountID][]filerecords.PinNotice{}
+	type email struct {
+		to        authz.AccountID
+		withholds bool
+	}
+	byEmail := map[email][]filerecords.PinNotice{}
 	err = s.Core.Cluster.Ledger.View(func(tx *replication.Tx) error {
 		for n, err := range filerecords.PinNotices(tx) {
 			if err != nil {
 				return err
 			}
-			if len(byAccount[n.Account]) < maxPinsInNotice {
-				byAccount[n.Account] = append(byAccount[n.Account], n)
+			if key := (email{n.Account, n.Withholds}); len(byEmail[key]) < maxPinsInNotice {
+				byEmail[key] = append(byEmail[key], n)
 			}
 		}
 		return nil
 	})
-	for _, pins := range byAccount {
+	for _, pins := range byEmail {
 		if !s.Core.Config.ShortIntervals && !timeline.IsDue(pins[0].At.Add(pinPause), now, notices.MaxRetryDelay) {
 			continue
 		}
@@ -67,6 +74,13 @@ func (s *Notifier) sendPinNotice(ctx context.Context, pins []filerecords.PinNoti
 				if f.File != n.File {
 					continue
 				}
+				if n.Withholds { // a rewind may have restored what the link has offered after all
+					if entries, err := links.WithheldFrom(tx, f.File, drivetree.Messages{g.SentMessage}); err != nil {
+						return err
+					} else if len(entries) == 0 {
+						continue
+					}
+				}
 				fmt.Fprintf(&list, "\n    %s\n    %s\n", i18n.Printable(f.Name), s.Core.App().JoinPath("drive", string(f.File)))
 				if owner, _ := authz.LoadAccount(tx, g.Account); first == "" && owner.Status == authz.Active {
 					first = i18n.Printable(f.Name)
@@ -80,7 +94,13 @@ func (s *Notifier) sendPinNotice(ctx context.Context, pins []filerecords.PinNoti
 		return err
 	}
 	mail.Sender = mail.To
+	if pins[0].Withholds {
+		mail.Closest = i18n.ForApp
+	}
 	mail.Compose = func(lang i18n.Lang) (subject, text string) {
+		if pins[0].Withholds {
+			return lang.T("mail.withheld.subject", "name", first), lang.T("mail.withheld.body", "folders", list.String())
+		}
 		return lang.T("mail.pinned.subject", "name", first), lang.T("mail.pinned.body", "files", list.String())
 	}
 	return s.Core.Mailboxes.Notify(ctx, mail)

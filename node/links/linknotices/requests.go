@@ -11,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/node/audit/auditlog"
 	"github.com/valise-mail/valise/node/cluster/keyring"
 	"github.com/valise-mail/valise/node/cluster/orgsettings"
+	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/links"
 	"github.com/valise-mail/valise/replication"
 )
@@ -26,21 +27,31 @@ func (s *Notifier) AcceptsRequests(tx *replication.Tx, g *authz.Grant) bool {
 	if err != nil || policy.NoAccessRequests {
 		return false
 	}
-	owner, err := authz.LoadAccount(tx, g.Account)
-	address := currentAddress(tx, g.Account, g.Sender)
-	if err != nil || !owner.CanLogIn() || address == "" || !s.Core.Mailboxes.HasRoute(tx, g.Account, address) {
+	q := requestTo(tx, g)
+	decider, err := authz.LoadAccount(tx, q.Account)
+	if err != nil || !decider.CanLogIn() || q.Address == "" || !s.Core.Mailboxes.HasRoute(tx, q.Account, q.Address) {
 		return false
 	}
-	_, _, err = s.forwardSharing(tx, g, &question{Account: g.Account, Address: address})
+	if mail := s.Core.Mailboxes; q.Account != g.Account && !mail.HasRoute(tx, g.Account, mail.PreferSystemSender(tx, g.Sender)) {
+		return false // the visitor's codes come from the link's sender
+	}
+	_, _, err = s.forwardSharing(tx, g, &q)
 	return err == nil
+}
+
+// requestTo returns a request for a link's owner or, if that user has left, for their successor.
+func requestTo(tx authz.Reader, g *authz.Grant) question {
+	account := drivetree.Successor(tx, g.Account)
+	return question{Account: account, Address: currentAddress(tx, account, g.Sender), IsRequest: true}
 }
 
 // RequestAccess queues a request from a verified address, unless the owner has it already. It denies a person whose access
 // was revoked.
 func (s *Notifier) RequestAccess(ctx context.Context, g *authz.Grant, visitor authz.Address) error {
 	c := s.Core.Cluster
-	d := &draft{question: question{Account: g.Account, IsRequest: true}}
+	d := &draft{}
 	err := c.Ledger.View(func(tx *replication.Tx) error {
+		d.question = requestTo(tx, g)
 		if revokedPeople(tx, g)[visitor] {
 			return fmt.Errorf("%w: the visitor's access was revoked", authz.ErrAccessDenied)
 		}
@@ -65,7 +76,9 @@ func (s *Notifier) RequestAccess(ctx context.Context, g *authz.Grant, visitor au
 			people:       []authz.Address{visitor},
 			topics:       []string{topic(c.Now()), topic(c.Now().Add(-requestPeriod))},
 		}}
-		d.Address = currentAddress(tx, g.Account, g.Sender)
+		if d.Account != g.Account { // the subject is only for its owner
+			return nil
+		}
 		sent, err := authz.LoadSentMessage(tx, g.SentMessage)
 		d.thread = thread{MessageID: sent.MessageID, Subject: s.Core.SubjectOf(tx, g.SentMessage)}
 		return err

@@ -28,7 +28,8 @@ type Access struct {
 	folder   authz.FileID    // the linked folder, if any
 	snapshot string          // set if release 0.5.0 has moved that folder to another drive
 	uploads  string          // the snapshot of the files that were added through the link, if it allows that
-	returns  uint64          // see authz.GrantFile.Returns
+
+	message, passedOnFrom authz.SentMessageID // see drivetree.Withheld
 }
 
 // accessOf returns the access that a grant has to a drive.
@@ -47,12 +48,8 @@ func accessOf(tx authz.Reader, g *authz.Grant, driveID authz.AccountID) (Access,
 
 // VisibleEntry returns an entry of a linked folder as the link shows it, or drivetree.ErrNotFound if the link does not
 // serve it. A link never serves the files that the linked folder has received through other links, nor a shared folder
-// inside it, unless that is nested and not restricted. It then returns that folder's root. It omits closed entries, and
-// the orphans that have returned since it was created.
+// inside it, unless that is nested and not restricted. It then returns that folder's root. It omits closed entries.
 func (a Access) VisibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
-	if e.ReturnNumber > a.returns {
-		return e, drivetree.ErrNotFound
-	}
 	if e.Shared != "" && !drivetree.IsOpenSubfolder(tx, e) || drivetree.IsClosedBelow(tx, e.Resource(), a.folder) {
 		return e, drivetree.ErrNotFound
 	}
@@ -67,7 +64,7 @@ func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 	if own, err := a.ownUpload(tx, e); !errors.Is(err, drivetree.ErrNotFound) {
 		return own, err
 	}
-	if isConflictCopy(e) {
+	if drivetree.IsConflictCopy(e) {
 		return e, drivetree.ErrNotFound
 	}
 	if receiver, err := a.OmitsReceived(tx, e); err != nil || receiver != "" {
@@ -77,7 +74,7 @@ func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 		return inSnapshot(tx, e, a.snapshot)
 	}
 	if !a.frozen {
-		return e, nil
+		return a.unlessWithheld(tx, e)
 	}
 
 	// The colleague may have moved other files of the sender here, or restored them from the trash.
@@ -97,6 +94,39 @@ func (a Access) visibleEntry(tx authz.Reader, e drivetree.Entry) (drivetree.Entr
 	return withVersion(e, v, err)
 }
 
+// unlessWithheld returns an entry with the version that the link has kept instead of restored content, or drivetree.ErrNotFound.
+func (a Access) unlessWithheld(tx authz.Reader, e drivetree.Entry) (drivetree.Entry, error) {
+	kept, isWithheld := a.withheld(e)
+	switch {
+	case !isWithheld:
+		return e, nil
+	case len(kept) == 0:
+		return e, drivetree.ErrNotFound
+	}
+	v, err := versionWithRoot(tx, e.ID, kept)
+	return withVersion(e, v, err)
+}
+
+func (a Access) withheld(e drivetree.Entry) (kept []byte, isWithheld bool) {
+	if kept, isWithheld = e.Withheld[a.message]; isWithheld {
+		return kept, true
+	}
+	kept, isWithheld = e.Withheld[a.passedOnFrom]
+	return kept, isWithheld
+}
+
+// Withholds reports whether the link lacks an entry's current state until its owner includes that.
+func (a Access) Withholds(e drivetree.Entry) bool {
+	_, isWithheld := a.withheld(e)
+	return isWithheld && !a.frozen && a.snapshot == ""
+}
+
+// Shared returns the part of an access that does not depend on the single link. It suffices for an entry that is withheld from none.
+func (a Access) Shared() Access {
+	a.message, a.passedOnFrom = "", ""
+	return a
+}
+
 // NamesWithRoot returns the names of the files in a linked folder that the link serves with the given content.
 func (f File) NamesWithRoot(tx authz.Reader, root cid.Cid) (names []string, _ error) {
 	folder := f.Folder.Resource()
@@ -112,19 +142,39 @@ func (f File) NamesWithRoot(tx authz.Reader, root cid.Cid) (names []string, _ er
 			return nil, err
 		}
 		for _, id := range ids {
-			e, err := drivetree.Find(tx, drive, id)
-			if err == nil {
-				e, err = f.Access.VisibleEntry(tx, e)
-			}
+			e, err := f.Access.visibleAtAnyDepth(tx, id)
 			if err != nil && !errors.Is(err, drivetree.ErrNotFound) {
 				return nil, err
 			}
-			if err == nil && bytes.Equal(e.Root, root.Bytes()) && slices.Contains(e.Resource().Ancestors(tx), folder) {
+			if err == nil && bytes.Equal(e.Root, root.Bytes()) {
 				names = append(names, e.Name)
 			}
 		}
 	}
 	return names, nil
+}
+
+// visibleAtAnyDepth is VisibleEntry for an entry whose folders have not been checked.
+func (a Access) visibleAtAnyDepth(tx authz.Reader, id authz.FileID) (drivetree.Entry, error) {
+	e, err := drivetree.FindAny(tx, id)
+	if err != nil {
+		return e, err
+	}
+	folders, err := drivetree.LinkableFolders(tx, e)
+	depth := slices.Index(folders, a.folder)
+	if err != nil || depth < 0 {
+		return e, cmp.Or(err, drivetree.ErrNotFound)
+	}
+	for _, id := range folders[:depth] {
+		folder, err := drivetree.EntryOfFolder(tx, id)
+		if err != nil {
+			return e, err
+		}
+		if _, err := a.VisibleEntry(tx, folder); err != nil {
+			return e, err
+		}
+	}
+	return a.VisibleEntry(tx, e)
 }
 
 // withVersion returns e with the version that a lookup has returned, or drivetree.ErrNotFound if that was deleted.

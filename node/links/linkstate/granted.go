@@ -80,6 +80,11 @@ func HasFolder(g *authz.Grant) bool { return slices.ContainsFunc(g.Files, IsFold
 // IsPinned reports whether a link was made for one version of a file.
 func IsPinned(f authz.GrantFile) bool { return f.Mode == authz.Pinned }
 
+// AwaitsConfirmation reports whether a move to other editors has closed a link to a folder.
+func AwaitsConfirmation(g *authz.Grant, folder authz.FileID) bool {
+	return slices.ContainsFunc(g.Files, func(f authz.GrantFile) bool { return f.File == folder && IsFolder(f) && f.Cause != "" })
+}
+
 // HasSnapshot reports whether a link was pinned to the content that a file or folder had at a later time than its own creation.
 func HasSnapshot(f authz.GrantFile) bool { return len(f.Kept) > 0 }
 

@@ -182,13 +182,13 @@ func (f *File) loadFolder(tx authz.Reader, g *authz.Grant) (err error) {
 	}
 	f.drive = f.Folder.Drive
 	if snapshot := string(f.granted.Kept); snapshot != "" { // like a sent version, it needs no right to the drive
-		f.Access = Access{folder: f.ID, snapshot: snapshot, uploads: uploadsSnapshot(g), returns: f.granted.Returns}
+		f.Access = Access{folder: f.ID, snapshot: snapshot, uploads: uploadsSnapshot(g)}
 		return nil
 	}
 	f.Access, err = accessOf(tx, g, f.Folder.Drive)
 	f.Access.folder = f.ID
 	f.Access.uploads = uploadsSnapshot(g)
-	f.Access.returns = f.granted.Returns
+	f.Access.message, f.Access.passedOnFrom = g.SentMessage, f.granted.PassedOnFrom
 	f.Live = !f.Access.frozen
 	switch {
 	case f.Access.right < drivetree.Manage:

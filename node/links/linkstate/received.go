@@ -3,7 +3,6 @@ package linkstate
 import (
 	"cmp"
 	"errors"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +17,7 @@ import (
 
 // NewLinkAccess returns the access that a new link to a folder would have.
 func NewLinkAccess(folder authz.FileID) Access {
-	return Access{right: drivetree.Manage, folder: folder, returns: math.MaxUint64}
+	return Access{right: drivetree.Manage, folder: folder}
 }
 
 // OmitsReceived returns the folder that received e if the link omits e for that reason, and otherwise "".

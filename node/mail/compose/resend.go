@@ -140,11 +140,22 @@ func (c *Composer) resend(
 		}
 		return unreadable(c.writeOriginal(ctx, w, msg, s, sent.Original))
 	}
-	return c.sendAttached(ctx, caller, s, sent.Files, auditchain.Event{
+	result, err = c.sendAttached(ctx, caller, s, sent.Files, auditchain.Event{
 		Grant:       sent.Grant[:],
 		SentMessage: string(sent.SentMessage.ID),
 		Message:     auditchain.MessageDigest(sent.SentMessage.MessageID),
 	})
+	if err != nil && !isOutcomeUnknown(err) {
+		return result, err
+	}
+
+	isRefused := func(to authz.Address) bool { return IsRefused(result, string(to)) }
+	if reached := slices.DeleteFunc(s.to, isRefused); len(reached) > 0 {
+		if err := c.Links.RecordAttached(ctx, sent.MailedLink, reached); err != nil {
+			c.Log.Warn("cannot record that files were sent again as attachments", "err", err) // the message has left
+		}
+	}
+	return result, err
 }
 
 // submission validates a request, and returns its login and envelope.

@@ -233,18 +233,16 @@ func TestHelpDeskRestoresAUsersDeletions(t *testing.T) {
 	form.Submit(path, "since", "2000-01-02T00:00", "until", "2000-01-01T00:00").WantInvalid("since")
 	question := form.Submit(path, "since", "2000-01-01T00:00").WantText("Restore 3 deleted items?").WantText("access to them: 2")
 	wantHidden(t, question, "draft", "Docs")
-	question.Submit(path).WantText("Items restored: 3. Links closed: 2.")
+	question.Submit(path).WantText("Items restored: 3. Links closed: 1.")
 
 	f.bob.WantDrive("Docs/", "Docs/draft.txt: draft", "Docs/kept.txt: kept", "Team/", "Team/=offer.txt: offer", "Team/HR/")
 	nodetest.WantServed(t, toDraft, "503 Service Unavailable")
-	nodetest.WantServed(t, toTeam+"/=offer.txt", "503 Service Unavailable")
+	nodetest.WantServed(t, toTeam+"/=offer.txt", "offer")
 	nodetest.WantServed(t, toPay, "pay")
 	wantAuditedAsRoot(t, f.Node, "file.undeleted", "")
-	for _, to := range []string{f.ann.Address, f.bob.Address} {
-		f.wantMail(to, "root@example.org has restored files that bob@example.org")
-	}
-	nodetest.AcceptInvitation(t, f.Node, f.ann.Address).Open("/closed").WantText("An administrator has restored").WantText("=offer.txt")
-	must.Value[api.Reopened](t)(f.bob.Reopen(t.Context(), api.ReopenRequest{All: true}))
+	f.wantMail(f.bob.Address, "root@example.org has restored files that bob@example.org")
+	nodetest.AcceptInvitation(t, f.Node, f.bob.Address).Open("/closed").WantText("An administrator has restored").WantText("draft.txt")
+	must.Value[api.Reopened](t)(nodetest.DriveOf(t, f.Node, f.bob.ID).Reopen(t.Context(), api.ReopenRequest{All: true}))
 	nodetest.WantServed(t, toDraft, "draft")
 }
 

@@ -57,6 +57,8 @@ export type AccessChange = {
   gained: Audience
   /** only 10,000 entries were checked */
   incomplete?: boolean
+  /** the members who lose files, but keep a copy of them in their trash */
+  keep_copy?: AccessMember[]
   /** number of mailed links that keep their version of an overwritten file */
   kept?: number
   lost: Audience
@@ -65,6 +67,8 @@ export type AccessChange = {
   omitted?: Omission[]
   /** links that keep working without later changes, also if their owners lose access */
   pinned?: AccessLink[]
+  /** the other links that keep working, although members lose access or the place is restricted */
+  remaining?: AccessLink[]
   /** the same in English; absent if there are no side effects */
   warnings?: string[]
 }
@@ -73,7 +77,7 @@ export type AccessChange = {
 export type AccessLink = {
   /** its recipient can add files to the linked folder */
   allow_upload?: boolean
-  /** Cause says why Valise has pinned the link: mailed (a working document, or a file in several messages), other_user, restored, recreated or no_access. It is "moved" for a link to a folder that awaits its owner's confirmation. */
+  /** Cause says why Valise has pinned the link: mailed (a working document, or a file that was mailed to different people), other_user, restored, recreated or no_access. It is "moved" for a link to a folder that awaits its owner's confirmation. */
   cause?: string
   /** no outsider can open it: it requires verification, and accepts only the addresses of colleagues */
   colleagues_only?: boolean
@@ -416,6 +420,14 @@ export type DownloadRequest = {
   files: WantedVersion[]
 }
 
+/** DraftRecipients are the recipients with which a message is sent, for a link that a mail client has requested before. */
+export type DraftRecipients = {
+  /** there is also a list whose addresses the client does not know */
+  has_list?: boolean
+  /** including Cc and Bcc */
+  to: string[]
+}
+
 /** A DriveChange is an entry as it was right after the change. */
 export type DriveChange = {
   at: string
@@ -657,6 +669,8 @@ export type FileVersion = {
 
 /** FileVersions are the versions of a file. */
 export type FileVersions = {
+  /** only for managers */
+  hidden?: HiddenVersion[]
   versions: FileVersion[]
 }
 
@@ -758,6 +772,12 @@ export type FoundMessage = {
 /** GroupNames are names of groups. */
 export type GroupNames = {
   groups: string[]
+}
+
+/** A HiddenVersion is another team's history. It counts towards the quota, so a manager can delete it unread. */
+export type HiddenVersion = {
+  size: number
+  version: number
 }
 
 /** A KnownChunk locates a chunk's bytes in the drive. */
@@ -996,6 +1016,8 @@ export type LinkStatus = {
 
 /** LinkUse counts one recipient's accesses to a file. Downloads started with the button on the link's page are counted separately from direct fetches of the URL, which include those by link scanners. */
 export type LinkUse = {
+  /** when the sender last sent the file again as an attachment */
+  attached_at?: string
   downloaded: number
   /** when the last download completed */
   downloaded_at?: string
@@ -1225,13 +1247,13 @@ export type MySharedFolder = {
 
 /** An Omission is content that links to the folders above it do not serve. */
 export type Omission = {
-  /** of that folder */
+  /** of that file or folder */
   id: string
   /** ids of the working links that omit it */
   links?: string[]
-  /** of that folder */
+  /** likewise */
   path: string
-  /** Reason is "shared" for a shared folder, or "received" for the files that outsiders upload to a folder. */
+  /** Reason is "shared" for a shared folder, "received" for the files that outsiders upload to a folder, or "restored" for a file or folder that has come back. The links omit that, or keep the version that they served, until their owners include it. */
   reason: string
 }
 
@@ -1239,7 +1261,7 @@ export type Omission = {
 export type Outsiders = {
   /** instead of read: links serve the entry, but only colleagues can open them */
   colleagues_only?: boolean
-  /** a link to an enclosing folder omits the entry, for this reason: shared or received */
+  /** a link to an enclosing folder omits the entry, for this reason: shared, received or restored */
   omitted?: string
   /** through a link to it or to an enclosing folder */
   read?: boolean

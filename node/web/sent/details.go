@@ -95,6 +95,9 @@ func activityOf(lang i18n.Lang, zone *time.Location, f api.LinkFile, holder stri
 			recipient = lang.T("sent.activity.through", "recipient", recipient, "partner", use.Through)
 		}
 		add := func(text string) { lines = append(lines, activity{recipient, text}) }
+		if !use.AttachedAt.IsZero() {
+			add(lang.T("drive.links.attached", "date", lang.TimeIn(use.AttachedAt, zone)))
+		}
 		if use.FetchedAt != nil {
 			add(lang.T("sent.activity.fetched", "date", lang.TimeIn(*use.FetchedAt, zone)))
 		}

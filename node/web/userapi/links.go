@@ -3,6 +3,7 @@ package userapi
 import (
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/valise-mail/valise/internal/base/errkind"
 	"github.com/valise-mail/valise/internal/types/authtypes"
 	"github.com/valise-mail/valise/node/api"
+	"github.com/valise-mail/valise/node/drive/filerecords"
 )
 
 // This file has the handlers for links, and for the chats that they can be posted to.
@@ -88,7 +90,13 @@ func (s *userServer) revoke(r *http.Request, c authtypes.Caller) (result api.Rev
 }
 
 func (s *userServer) updateMessage(r *http.Request, c authtypes.Caller) (api.PutDone, error) {
-	return s.Links.UpdateMessage(r.Context(), c, r.PathValue("id"), r.PathValue("link"), isSet(r.URL.Query(), "live"), parseCondition(r))
+	version, err := queryInt(r, "version", math.MaxInt32)
+	if err != nil {
+		return api.PutDone{}, err
+	}
+	q := r.URL.Query()
+	choice := filerecords.Choice{Live: isSet(q, "live"), Pinned: isSet(q, "pinned") || version > 0, Version: uint32(version)}
+	return s.Links.UpdateMessage(r.Context(), c, r.PathValue("id"), r.PathValue("link"), choice, parseCondition(r))
 }
 
 func (s *userServer) chats(r *http.Request, c authtypes.Caller) (api.ChatsResponse, error) {

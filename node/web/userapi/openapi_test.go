@@ -400,9 +400,15 @@ var operations = map[string]operation{
 		status:   changeErrors,
 	},
 	"POST /api/v1/files/{id}/links/{link}/newest": {
-		summary:  "Gives the newest version to the message that has a pinned link, or confirms the link to a moved folder.",
-		query:    "live: 1 also lets the link follow later changes",
+		summary:  "Gives a link's message the newest version. For a folder, it confirms the link after a move, or else includes restored files.",
+		query:    "live: 1 also lets the link follow later changes; pinned: 1 ends that; version: pins the link to this version instead",
 		response: api.PutDone{},
+		status:   changeErrors,
+	},
+	"PUT /api/v1/links/{id}/recipients": {
+		summary:  "Decides again who can open a link that a mail client has requested for a message.",
+		request:  api.DraftRecipients{},
+		response: api.LinkDetails{},
 		status:   changeErrors,
 	},
 	"POST /api/v1/links/{id}/replace": {

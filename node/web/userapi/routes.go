@@ -60,6 +60,7 @@ func (s *userServer) routes() map[string]route {
 		"DELETE /api/v1/links/{id}":                   right{authz.Revoke, authz.Grants}.allows(jsonRoute(s.revoke)),
 		"GET /api/v1/links/{id}/message":              right{authz.Get, authz.Grants}.allows(s.message),
 		"POST /api/v1/links/{id}/replace":             shareDrive.allows(callWithIDAndBody(s.Links.ReplaceAttachment)),
+		"PUT /api/v1/links/{id}/recipients":           shareDrive.allows(callWithIDAndBody(s.Links.AddressDraft)),
 		"GET /api/v1/link-policy":                     chooseForMail.allows(call(s.Links.LinkPolicy)),
 
 		// Chats, and email messages ("letters").

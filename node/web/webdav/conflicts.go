@@ -10,7 +10,6 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/folders"
-	"github.com/valise-mail/valise/node/links/linkstate"
 )
 
 // Most clients save without a precondition, and cannot handle a refusal. A save therefore gets the file's name, and
@@ -153,7 +152,7 @@ func (r *request) makeConflictCopy(tx *folders.Tx, at resource, replaced folders
 	if !folder.Writable || isHousekeeping(name) || replaced.Size == 0 {
 		return nil
 	}
-	return tx.CopyVersion(replaced, folder, linkstate.ConflictCopyName(name, tx.Now))
+	return tx.CopyVersion(replaced, folder, drivetree.ConflictCopyName(name, tx.Now))
 }
 
 // noteSaved is called after the commit. It records which version the device has of the file that is now at a path.

@@ -9,7 +9,6 @@ import (
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
 	"github.com/valise-mail/valise/node/drive/folders"
-	"github.com/valise-mail/valise/node/links/linkstate"
 )
 
 // This file recognises the saves that take several requests. A DELETE, or a MOVE to a backup's name, records the file's
@@ -111,7 +110,7 @@ func (r *request) freeNameForSave(tx *folders.Tx, at resource) (resource, error)
 		return at, err
 	}
 
-	name := linkstate.ConflictCopyName(at.Name, tx.Now)
+	name := drivetree.ConflictCopyName(at.Name, tx.Now)
 	name = drivetree.FreeName(tx, folder.Resource.Drive, folder.Resource.ID, name)
 	if _, err := tx.Step(api.DriveStep{Move: at.ID, In: folder.ID, Name: name}); err != nil {
 		return at, err

@@ -171,7 +171,7 @@ func (a *App) announce(n Notice) {
 func (a *App) UpdateEmail(ctx context.Context, file, link string) error {
 	client, err := a.driveClient()
 	if err == nil {
-		_, err = client.UpdateMessage(ctx, file, link, "", false /* live */)
+		_, err = client.UpdateMessage(ctx, file, link, "", driveapi.LinkVersion{})
 	}
 	if err == nil {
 		isDone := func(n Notice) bool { return n.File == file && n.Link == link }

@@ -33,8 +33,9 @@ with --yes:
 
 With "--links keep", links to the user's own files and folders keep serving them as
 the user left them, without the colleague's later changes. Links to files in other
-shared folders serve only the version that was sent, and links to those folders
-stop working. With "--links revoke", all the user's links are revoked permanently.
+shared folders keep the version that they show. Links to those folders pass to the
+colleague if the colleague may create them; the plan names any that stop instead.
+With "--links revoke", all the user's links are revoked permanently.
 
 A legal hold stays on the account and also covers the new folder. If the command is
 interrupted, the cluster resumes it within a minute. You can also run it again.
@@ -155,12 +156,11 @@ func printOffboardingPlan(w io.Writer, r api.OffboardRequest, plan api.Offboardi
 
 	outcome := "revoked"
 	if r.Links == api.KeepLinks {
-		outcome = "kept; recipients will not see later changes"
+		outcome = "kept"
 	}
-	// LinksLost counts the links to shared folders, which stop working even if links are kept.
 	line("links", "%s: %s", output.Plural(plan.Links-plan.LinksLost, "link"), outcome)
 	if plan.LinksLost > 0 {
-		line("links", "%s to shared folders: disabled", output.Plural(plan.LinksLost, "link"))
+		line("links", "%s to shared folders: stopped", output.Plural(plan.LinksLost, "link"))
 	}
 	if plan.Held {
 		line("legal hold", "stays, and also covers the new folder")

@@ -20,8 +20,10 @@ var undeleteCommand = cli.Spec[*undeleteCall]{
 	Name: "account undelete", Args: "ADDRESS", Short: "restore what a user has deleted in a period",
 	Long: `
 Restores the files and folders that a user has moved to any trash in a period, to
-where they were. Each link that would serve them is closed until its owner reopens
-it. An item stays in the trash if its folder does. The people concerned get an email.`,
+where they were. Their own links are closed until the owner, or the colleague who has
+received their files, reopens them. A link to a folder around them keeps working, and
+gets only those that it has offered before. An item stays in the trash if its folder
+does, or has members who could not open it. The people concerned get an email.`,
 	Examples: `
 valise account undelete --since 2h ann@example.org
 valise account undelete --dry-run --since 2027-01-04 --until 1h ann@example.org`,
@@ -54,7 +56,7 @@ valise account undelete --dry-run --since 2027-01-04 --until 1h ann@example.org`
 			fmt.Fprintf(c.Stdout, "Restored %s, and closed %s.\n", items, errhint.Plural(result.ClosedLinks, "link", "links"))
 		}
 		if result.Left > 0 {
-			fmt.Fprintf(c.Stdout, "Left in the trash, because their folders are there too: %d\n", result.Left)
+			fmt.Fprintf(c.Stdout, "Left in the trash, because their folders are there too, or have other members now: %d\n", result.Left)
 		}
 		return nil
 	},

@@ -559,6 +559,8 @@ func (c *call) printRestoredFiles(resp api.RestoreFileDone) {
 			if f.Repaired == 0 || f.Into != f.File {
 				fmt.Fprintf(c.Stdout, "unchanged    %s  %s\n", f.Into, name)
 			}
+		case "hidden":
+			fmt.Fprintf(c.Stdout, "not restored %s  %s (it was or is in a place that not all members can open)\n", f.File, name)
 		default:
 			fmt.Fprintf(c.Stdout, "stays deleted %s  %s\n", f.File, name)
 		}

@@ -100,6 +100,9 @@ func printLinkUse(w io.Writer, use api.LinkUse) {
 	if use.Through != "" {
 		recipient += " through " + use.Through
 	}
+	if !use.AttachedAt.IsZero() {
+		fmt.Fprintf(w, "    %s\treceived as an attachment %s\n", recipient, formatTime(use.AttachedAt))
+	}
 	if use.Fetched > 0 {
 		fmt.Fprintf(w, "    %s\tfetched by a program %s, last %s\n", recipient, Times(use.Fetched),
 			formatTime(*use.FetchedAt))

@@ -90,8 +90,8 @@ func (c *call) printAccess(access api.Access) error {
 	if access.More > 0 {
 		note(output.Plural(access.More, "older link is", "older links are") + " not listed")
 	}
-	for _, o := range access.Omitted {
-		note(apitext.Omission(o))
+	for _, sentence := range apitext.Omissions(access.Omitted) {
+		note(sentence)
 	}
 	if access.Closed {
 		note(`a restore has closed this, so some of these users cannot open it until a manager runs "valise reopen"`)

@@ -4,6 +4,7 @@ package usercmd
 
 import (
 	"github.com/valise-mail/valise/cmd/valise/internal/cli"
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/node/api"
 )
 
@@ -75,7 +76,7 @@ type options struct {
 	revokeID           string
 	replaceID          string
 	updateID           string
-	live               bool
+	served             driveapi.LinkVersion
 	revokeFile         string
 	asSent             bool
 	noBrowser          bool

@@ -25,9 +25,9 @@ and all of them see the same contents. The files' older versions stay private.
 
 You become the folder's manager, which lets you change its members. Its files count
 towards the folder's quota instead of yours, and stay in the folder if you leave.
-Your existing links keep working, and serve the changes that members make. Links to
-the folders above it no longer include it. Shared folders inside it keep their quota
-and their own members, and are restricted to them.
+Your existing links keep working. Those to folders show the members' changes, and
+those to files do not. Links to the folders above it no longer include it. Shared
+folders inside it keep their quota and their own members, and are restricted to them.
 
 A subfolder of a shared folder has the members of the folder above it. A manager can
 add people to it, who then see only that subfolder, or use --restrict, which hides it

@@ -22,11 +22,12 @@ Creates a link to a file or folder in your drive and prints it. FILE is a path i
 a synced folder or mount, a drive path such as drive:plan.pdf, a file ID, or an
 existing link to the file.
 
-A link to a file that only you can edit is live: it serves the newest version. Any
-other link to a file is pinned to the current version, unless you add --newest. A link
-to a folder serves whatever the folder contains when the link is opened, including
-files that other members add later. It omits shared folders inside it that have only
-their own members, and the files that outsiders have uploaded there.
+A link without --to is live if only you can edit its file: it serves the newest
+version. With --to, that holds only under Attachments. Any other link to a file is
+pinned to the current version, unless you add --newest. A link to a folder serves its
+current files, including those that other members add later. It omits shared folders
+inside it that have only their own members, the files that outsiders have uploaded
+there, and restored files that it has not offered before.
 
 With --to, the link opens only for those people, who verify their address with an
 emailed code. Without it, or with --verify-email=false, anyone who has the link can

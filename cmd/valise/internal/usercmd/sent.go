@@ -31,9 +31,13 @@ With --replace, the message gets FILE in place of a wrong attachment, which its
 recipients can then no longer open. FILE is a local file or a drive: path. The link
 in the delivered message keeps working.
 
-With --update, the message's pinned links serve the newest version of their files.
-With --newest too, they follow later changes. --update also confirms a folder link
-that was closed because the folder moved to other editors.
+With --update, the message's links serve the current version of their files. With
+--newest too, they follow later changes, and with --pinned they no longer do.
+--version chooses an earlier version instead. If that is older than the one that was
+sent, the link no longer offers the one that was sent.
+
+For a folder, --update includes the restored files that its link lacks. If the link
+was closed because the folder moved to other editors, it only confirms that.
 
 Operators can list and revoke the links of any account with "valise links" and
 "valise revoke".`,
@@ -60,14 +64,16 @@ valise sent --update LINK-ID`,
 			"the `NAME` or ID of the one file to withdraw, replace or update, in all links of the message")
 		c.Flags.StringVar(&c.opt.replaceID, "replace", "", "replace a wrong attachment in the message that has the link with this `ID`")
 		c.Flags.StringVar(&c.opt.updateID, "update", "", "give the newest versions to the message that has the link with this `ID`")
-		c.Flags.BoolVar(&c.opt.live, "newest", false, "with --update, keep the recipients up to date from now on")
+		c.Flags.BoolVar(&c.opt.served.Live, "newest", false, "with --update, keep the recipients up to date from now on")
+		c.Flags.BoolVar(&c.opt.served.Pinned, "pinned", false, "with --update, keep the current version from now on")
+		c.Flags.IntVar(&c.opt.served.Number, "version", 0, "with --update, keep the version with this `NUMBER` from now on")
 		c.Flags.BoolVar(&c.opt.asSent, "as-sent", false, "with --file, withdraw only the version that was sent")
 	},
 	Run: func(ctx context.Context, c *call) error {
 		if c.opt.replaceID != "" {
 			return c.replaceAttachment(ctx)
 		}
-		if c.opt.updateID != "" || c.opt.live {
+		if c.opt.updateID != "" || c.opt.served != (driveapi.LinkVersion{}) {
 			return c.updateMessage(ctx)
 		}
 		revokeWithAddress := c.opt.revokeID != "" && c.Flags.NArg() > 0
@@ -143,14 +149,24 @@ func (c *call) updateMessage(ctx context.Context) error {
 	if len(files) == 0 {
 		return errhint.Add(errkind.Errorf(errkind.NotFound, "the message has no such file"), `"valise sent" lists its files`)
 	}
+	if c.opt.served.Number != 0 && len(files) > 1 {
+		return c.UsageError("the message has several files, so --version requires --file")
+	}
 	var updated []api.PutDone
 	for _, f := range files {
-		done, err := client.UpdateMessage(ctx, f.File, link.Link, "", c.opt.live)
+		if f.Folder && c.opt.served.Pinned && len(files) > 1 { // it always shows its current files
+			continue
+		}
+		done, err := client.UpdateMessage(ctx, f.File, link.Link, "", c.opt.served)
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
 		if updated = append(updated, done); !c.JSON {
-			fmt.Fprintf(c.Stdout, "The current content of %s now reaches %s.\n", f.Name, cmp.Or(strings.Join(link.To, ", "), "the recipients"))
+			content := "The current content"
+			if c.opt.served.Number != 0 {
+				content = fmt.Sprint("Version ", done.Version)
+			}
+			fmt.Fprintf(c.Stdout, "%s of %s now reaches %s.\n", content, f.Name, cmp.Or(strings.Join(link.To, ", "), "the recipients"))
 		}
 	}
 	if c.JSON {

@@ -54,6 +54,8 @@ func printReplacement(w io.Writer, r api.ReplacementResult) {
 	for _, use := range r.Uses {
 		who := cmp.Or(use.Visitor, "someone with the link")
 		switch {
+		case !use.AttachedAt.IsZero():
+			fmt.Fprintf(w, "The wrong file was sent to %s as an attachment.\n", who)
 		case use.Downloaded > 0:
 			fmt.Fprintf(w, "The wrong file was downloaded by %s.\n", who)
 		case use.Fetched > 0:

@@ -22,9 +22,10 @@ var versionsCommand = command{
 Lists the versions of a file, newest first, with number, size, time, author and
 device.
 
-With --restore, a copy of an older version becomes the newest version, and links to
-the file then serve it. No version is lost. To download an older version without
-restoring it, use "valise cp --version NUMBER".
+With --restore, a copy of an older version becomes the newest version. A link gets it
+only if it shows the latest version, and has offered that content before. No version
+is lost. To download an older version without restoring it, use
+"valise cp --version NUMBER".
 
 Old versions are pruned automatically. Valise keeps every version for a day, then
 one per hour until it is a week old, one per day until it is 30 days old, and one
@@ -99,6 +100,9 @@ valise versions --name '5=Signed contract' Projects/plan.pdf`,
 			}
 			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\n", v.Version, units.FormatBinary(v.Size),
 				v.Created.Local().Format("2006-01-02 15:04"), author, v.Name)
+		}
+		for _, v := range history.Hidden {
+			fmt.Fprintf(t, "%d\t%s\t\t(another team)\t\n", v.Version, units.FormatBinary(v.Size))
 		}
 		return t.Flush()
 	},

@@ -1,6 +1,6 @@
 // Lists who has access to a file or folder, and through what. The node computes the answer.
 import { sentVersionWarning } from './accesschange'
-import { linkHolders, linkOrigin, linkTerms, omissionNotes } from './accesstext'
+import { linkHolders, linkOrigin, linkTerms, namesOf, omissionNotes } from './accesstext'
 import { get, sharedFolderIdOf } from './api'
 import { askChoice } from './dialogs'
 import { button, element, icon, listItem } from './dom'
@@ -11,7 +11,7 @@ import { accessLabels, folderMemberSource, isOwnAddress, memberControls } from '
 import { section } from './section'
 import { accessTo, accessToEntry, sharedFolder } from './state'
 import { updateLink } from './updatelink'
-import type { AccessLink, AccessMember, Entry, EntryAccess, Link, LinksAnswer, Member } from './types'
+import type { AccessLink, AccessMember, Entry, EntryAccess, Link, LinksAnswer, Member, Omission } from './types'
 
 const noteItem = (text: string) => element('li', {}, element('small', {}, text))
 
@@ -27,23 +27,34 @@ async function confirmUpdate(entry: Entry, link: AccessLink, live: boolean) {
     element('p', {}, live ? t('drive.access.live_warning', { recipients }) : t('drive.access.update_warning', { recipients })),
     ...sentVersionWarning([link].filter(l => l.kind === 'mail'), new Map([[entry.id, entry]])),
   ]
-  if (await askChoice(label, question, label)) await updateLink(entry, link.link, live)
+  if (await askChoice(label, question, label)) await updateLink(entry, link.link, live ? 'live' : 'current')
 }
 
-function linkItem(entry: Entry, link: AccessLink, usage?: Link) {
+async function confirmInclusion(entry: Entry, link: AccessLink, lacking: Omission[]) {
+  const label = t('drive.access.include')
+  const question = t('drive.access.include_warning', { names: namesOf(lacking), recipients: linkHolders(link) })
+  if (await askChoice(label, [element('p', {}, question)], label)) await updateLink(entry, link.link, 'current')
+}
+
+function linkItem(entry: Entry, link: AccessLink, omitted: Omission[], usage?: Link) {
   const drive = sharedFolderIdOf(entry)
   const revoke = () => revokeLink(`shared/${drive}/links/${link.link}`, t('drive.common.irreversible'))
   const controls = link.own
     ? ownLinkControls(link.link)
     : [!!drive && accessTo(drive) === 'manage' && button(t('drive.links.revoke.button'), revoke)]
-  const mayUpdate = !!link.own && !link.inherited && !!link.pinned
+  const isOwnersChoice = !!link.own && !link.inherited && link.kind !== 'request'
+  const mayUpdate = isOwnersChoice && !entry.folder && !!link.pinned
+  const mayPin = isOwnersChoice && !entry.folder && !link.pinned
+  const lacking = isOwnersChoice ? omitted.filter(o => o.reason === 'restored' && o.links?.includes(link.link)) : []
   const updateButton = (label: string, live: boolean) => button(label, () => confirmUpdate(entry, link, live), '', 'textual')
   const notes = [
     link.inherited && t('drive.access.through_folder_link', { folder: link.path }),
     linkTerms(link),
     [linkOrigin(link), ...(usage ? usageNotes(entry, usage) : [])].filter(Boolean).join(' · '),
     mayUpdate && link.kind === 'mail' && !!link.outdated && updateButton(t('drive.access.update'), false),
-    mayUpdate && !!link.cause && updateButton(t('drive.link.live'), true),
+    mayUpdate && updateButton(t('drive.link.live'), true),
+    mayPin && button(t('drive.access.pin'), () => updateLink(entry, link.link, 'pinned'), '', 'textual'),
+    lacking.length > 0 && button(t('drive.access.include'), () => confirmInclusion(entry, link, lacking), '', 'textual'),
   ]
   const iconName = { mail: 'mail', request: 'upload' }[link.kind] ?? (link.colleagues_only ? 'link' : 'globe')
   return withIcon(iconName, listItem(linkHolders(link), notes, ...controls))
@@ -97,7 +108,7 @@ export function accessSection(currentEntry: () => Entry, inShareDialog = false) 
     sharedInside = omitted.filter(omission => omission.reason === 'shared').map(omission => omission.path)
     return [
       ...omissionNotes(omitted).map(text => element('li', { class: 'outcome' }, text)),
-      ...links.map(link => linkItem(entry, link, usage.get(link.link))),
+      ...links.map(link => linkItem(entry, link, omitted, usage.get(link.link))),
       !!more_links && noteItem(t('drive.access.more_links', { count: more_links })),
       ...members.map(member => memberItem(entry, member, inShareDialog, members.length === 1)),
       ...stopped.map(link => withIcon('close', stoppedLinkItem(entry, link))),

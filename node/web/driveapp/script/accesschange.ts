@@ -32,18 +32,30 @@ function audienceList(title: string, audiences: Audience[]) {
   return items.length ? [element('div', { class: 'section' }, element('h3', {}, title), element('ul', {}, ...items))] : []
 }
 
-/** Lists the links that keep working, although their owners lose access. A manager can revoke them. */
-function pinnedList(links: AccessLink[]) {
-  const items = links.map(link => {
-    const revoke = async (source: HTMLElement) => {
+/** Lists the links that keep working, although people lose access. Their owner or a manager can revoke them. */
+function remainingList(pinned: AccessLink[], others: AccessLink[]) {
+  const links = [...pinned, ...others]
+  const list = element('ul', {})
+  const revokeActions = links.map(link => {
+    const revoke = async () => {
+      if (!item.parentNode) return
       const { entry } = await get<Listing>(`drive/${link.target}`)
-      await request('DELETE', link.own ? `links/${link.link}?file=${link.target}` : `shared/${entry.drive}/links/${link.link}`)
-      source.closest('li')?.remove()
+      const drive = entry.shared ? entry.id : entry.drive
+      await request('DELETE', link.own ? `links/${link.link}?file=${link.target}` : `shared/${drive}/links/${link.link}`)
+      item.remove()
     }
-    return listItem(linkHolders(link), [`${link.path} · ${linkOrigin(link)}`], button(t('drive.links.revoke.button'), revoke))
+    const notes = [`${link.path} · ${linkOrigin(link)}`, pinned.includes(link) && t('drive.access.pinned')]
+    const item = listItem(linkHolders(link), notes, button(t('drive.links.revoke.button'), revoke))
+    list.append(item)
+    return revoke
   })
-  const title = element('h3', {}, t('drive.access.pinned_links'))
-  return items.length ? [element('div', { class: 'section' }, title, element('ul', {}, ...items))] : []
+  const revokeAll = async (source: HTMLElement) => {
+    for (const revoke of revokeActions) await revoke()
+    source.remove()
+  }
+  const title = element('h3', {}, t('drive.access.remaining_links'))
+  const all = links.length > 1 && button(t('drive.access.revoke_all'), revokeAll, '', 'outlined')
+  return links.length ? [element('div', { class: 'section' }, title, list, all)] : []
 }
 
 const endedLockList = (locks: FileLock[]) =>
@@ -101,7 +113,8 @@ export async function sideEffectsOf(actions: AccessAction[], updates?: Updates):
     ...sentVersionWarning(changes.flatMap(c => c.mailed ?? []), updates),
     ...audienceList(t('drive.access.gained'), changes.map(c => c.gained)),
     ...audienceList(t('drive.access.lost'), changes.map(c => c.lost)),
-    ...pinnedList(changes.flatMap(c => c.pinned ?? [])),
+    ...audienceList(t('drive.access.keep_copy'), changes.map(c => ({ members: c.keep_copy ?? [], links: [] }))),
+    ...remainingList(changes.flatMap(c => c.pinned ?? []), changes.flatMap(c => c.remaining ?? [])),
     ...endedLockList(changes.flatMap(c => c.ended_locks ?? [])),
     ...notes.map(note => element('p', { class: 'outcome' }, note)),
   ]

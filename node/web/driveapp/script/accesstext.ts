@@ -39,14 +39,23 @@ export function linkTerms(link: AccessLink) {
     .join(' · ')
 }
 
+const maxNamed = 10
+
+export function namesOf(omitted: Omission[]) {
+  const names = [...new Set(omitted.map(o => t('drive.common.quoted', { name: o.path })))]
+  const more = names.length - maxNamed
+  return formatList(more > 1 ? [...names.slice(0, maxNamed), t('drive.access.more_items', { count: more })] : names)
+}
+
 /** Returns a sentence for each kind of content that folder links leave out. */
 export function omissionNotes(omitted: Omission[]) {
-  const foldersFor = (reason: string) =>
-    formatList([...new Set(omitted.filter(o => o.reason === reason).map(o => t('drive.common.quoted', { name: o.path })))])
+  const foldersFor = (reason: string) => namesOf(omitted.filter(o => o.reason === reason))
   const shared = foldersFor('shared')
   const received = foldersFor('received')
+  const restored = foldersFor('restored')
   return [
     shared && t('drive.access.omits_shared', { folders: shared }),
     received && t('drive.access.omits_received', { folders: received }),
+    restored && t('drive.access.omits_restored', { names: restored }),
   ].filter(Boolean)
 }

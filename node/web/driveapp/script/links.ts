@@ -17,6 +17,7 @@ export function usageText(usage: LinkUsage) {
 }
 
 function activityText(usage: LinkUsage) {
+  if (usage.attached_at) return t('drive.links.attached', { date: formatRelativeDate(usage.attached_at) })
   if (usage.downloaded_at) return t('drive.links.downloaded', { date: formatRelativeDate(usage.downloaded_at) })
   if (usage.viewed_at && !usage.opened && !usage.fetched_at) return t('drive.links.viewed', { date: formatRelativeDate(usage.viewed_at) })
   return usage.opened
@@ -74,7 +75,7 @@ function stoppedTitle(entry: Entry, link: Link) {
 async function reopen(folder: Entry, link: Link) {
   const label = t('drive.links.confirm')
   const warning = t('drive.access.live_warning', { recipients: recipientsText(link) })
-  if (await askChoice(label, warning, label)) await updateLink(folder, link.link, true)
+  if (await askChoice(label, warning, label)) await updateLink(folder, link.link, 'live')
 }
 
 /** Shows a link that gives no access now. Its owner may be able to reopen it. */

@@ -19,7 +19,7 @@ export function versionsSection(entry: Entry) {
   const editable = canReplace(entry)
   let limit = initialLimit
   return section(t('drive.versions.title'), async reload => {
-    const { versions } = await get<FileVersions>(path)
+    const { versions, hidden = [] } = await get<FileVersions>(path)
     const newest = versions[0]!
     // Requests are conditional on the CID, because version numbers can be reused after a rollback.
     const ifMatch = (v: Version) => ({ headers: { 'If-Match': `"${v.cid}"` } })
@@ -87,6 +87,15 @@ export function versionsSection(entry: Entry) {
         button(t('drive.common.actions_for', { name: title }), openMenu, 'more', 'bare'),
       )
     }
+    const hiddenText = t('drive.versions.hidden', { count: hidden.length })
+    const removeHidden = async () => {
+      if (!(await askChoice(hiddenText, t('drive.common.irreversible'), t('drive.action.delete_permanently')))) return
+      try {
+        for (const v of hidden) await request('DELETE', `${path}/${v.version}`, undefined, removesAccess({}))
+      } finally {
+        await reload()
+      }
+    }
     const showAll = () => {
       limit = Infinity
       return reload()
@@ -95,6 +104,12 @@ export function versionsSection(entry: Entry) {
       ...versions.slice(0, limit).map(renderVersion),
       versions.length > limit &&
         element('li', {}, button(t('drive.versions.show_more', { count: versions.length - limit }), showAll)),
+      hidden.length > 0 &&
+        listItem(
+          hiddenText,
+          [formatSize(hidden.reduce((total, v) => total + v.size, 0))],
+          button(t('drive.action.delete_permanently'), removeHidden, 'trash', 'bare'),
+        ),
     ]
   }).node
 }

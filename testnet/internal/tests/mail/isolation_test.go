@@ -232,9 +232,8 @@ func TestEverywhereAfterPerMessageChange(t *testing.T) {
 	clustertest.Verify(t, ctx, cluster)
 }
 
-// Replacing an uploaded file through one of its links changes the live ones. A mail attachment with the same content is
-// not affected, and has pinned the upload's link, which may be in a message too.
-func TestLiveLinksToUploadedFileFollowChanges(t *testing.T) {
+// Replacing an uploaded file through a link for named people changes only that link, once the same content was mailed to others.
+func TestReplacingThroughANamedLinkChangesNoOther(t *testing.T) {
 	t.Parallel()
 	cluster, ctx := clustertest.Start(t, testnet.Config{Sites: []string{"berlin"}})
 	user := clustertest.AddUser(t, ctx, cluster, "sender@example.org")
@@ -256,9 +255,8 @@ func TestLiveLinksToUploadedFileFollowChanges(t *testing.T) {
 	mailedLink := clustertest.SendFile(t, ctx, cluster, 0, user, "plan.pdf", content)
 	result, err := admin.Put(ctx, api.PutRequest{Account: user.Address, Replace: shared.Links[0].Link},
 		strings.NewReader("new"))
-	// The one other use of this file is the link that its upload created.
-	if err != nil || result.File != uploaded.File || result.Others != 1 {
-		t.Errorf("got %+v, %v; want file %s and Others = 1", result, err, uploaded.File)
+	if err != nil || result.Others != 2 {
+		t.Errorf("got %+v, %v; want the upload's link and the mail as others", result, err)
 	}
 
 	checkLink(t, ctx, cluster, "the first link", uploaded.Link, content)

@@ -122,7 +122,8 @@ func TestOutsidersKeepTheirUploadsWhenTheFolderMovesOrItsOwnerLeaves(t *testing.
 	must.OK(t, err)
 	s.waitFor("the handover", func() bool { return dan.get("/dan@example.net%20-%20bid.txt").status == http.StatusOK })
 	dan.add("late.txt", "late").want(http.StatusForbidden)
-	bob.add("late.txt", "late").want(http.StatusForbidden)
+	bob.add("late.txt", "late").want(http.StatusOK) // his link to the team's folder has passed to Ann
+	bob.wantArchive("bob@example.net - bid.txt", "bob@example.net - late.txt")
 }
 
 func TestLinkThatAddsFilesNeedsOneFolderAndAnAddress(t *testing.T) {

@@ -35,7 +35,7 @@ func testAccessChanges(t *testing.T, newClient func(testing.TB, *driveapi.Client
 	mailed := []string{link("offer", "/choose"), link("offer", "/choose")}
 
 	c.sh("printf prices >offer")
-	c.waitForMessage(`Saved "Work/offer": 2 mailed links keep their version`)
+	c.waitForMessage(`Saved "Work/offer": 2 sent links keep their version`)
 	for _, url := range mailed {
 		resp := must.Value[*http.Response](t)(http.Get(url))
 		if got := must.Value[[]byte](t)(io.ReadAll(resp.Body)); string(got) != "blank" {

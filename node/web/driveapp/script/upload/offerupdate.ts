@@ -18,6 +18,6 @@ export async function offerUpdate(saved: Entry) {
     notify(t('drive.access.emails_outdated', { name: saved.name }), choose)
     return
   }
-  const update = button(t('drive.access.update'), () => updateLink(saved, link.link, false))
+  const update = button(t('drive.access.update'), () => updateLink(saved, link.link, 'current'))
   notify(t('drive.access.email_outdated', { recipients: linkHolders(link), name: saved.name }), update)
 }

@@ -1,4 +1,4 @@
-package linkstate
+package drivetree
 
 import (
 	"regexp"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/valise-mail/valise/internal/format/filename"
-	"github.com/valise-mail/valise/node/drive/drivetree"
 )
 
 // A save over WebDAV can leave the version that it replaces beside the file. Nobody chose to publish that copy, and the save
@@ -21,6 +20,7 @@ func ConflictCopyName(name string, now time.Time) string {
 // conflictMark also matches a mark whose end has made room for a number, in a name of the maximum length.
 var conflictMark = regexp.MustCompile(` \(conflict \d{4}-\d\d-\d\d (elsewhere\)|else[where]* \(\d+\))`)
 
-func isConflictCopy(e drivetree.Entry) bool {
+// IsConflictCopy reports whether e has such a name.
+func IsConflictCopy(e Entry) bool {
 	return !e.Folder && strings.Contains(e.Name, " (conflict ") && conflictMark.MatchString(e.Name)
 }
