@@ -24,6 +24,8 @@ interface CloudResponse {
 /** A message that is being written. Each recipient is a text such as "Ann <ann@example.org>". */
 interface ComposeDetails {
   subject?: string
+  body?: string
+  plainTextBody?: string
   to: string[]
   cc: string[]
   bcc: string[]
@@ -43,7 +45,12 @@ declare const messenger: {
     onFileRename: Listeners<(account: CloudAccount, file: number, name: string, tab: Tab) => Promise<CloudResponse>>
     onFileDeleted: Listeners<(account: CloudAccount, file: number) => Promise<void>>
   }
-  compose: { getComposeDetails(tab: number): Promise<ComposeDetails> }
+  compose: {
+    getComposeDetails(tab: number): Promise<ComposeDetails>
+    onBeforeSend: Listeners<(tab: Tab, details: ComposeDetails) => Promise<{ cancel?: boolean }>>
+    onAfterSend: Listeners<(tab: Tab, result: { error?: string }) => Promise<void>>
+  }
+  notifications: { create(options: { type: 'basic'; title: string; message: string }): Promise<string> }
   i18n: { getMessage(name: string): string; getUILanguage(): string }
   storage: {
     local: {

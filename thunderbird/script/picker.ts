@@ -3,6 +3,7 @@
 import { sizeText } from '../../internal/i18n/format'
 import type { Entry, Listing, SearchResult } from '../../node/web/driveapp/script/types'
 import { callApi, linkExpiry, savedLogin, type Login } from './api'
+import { rememberUnsent } from './drafts'
 import { recipientsOf } from './recipients'
 import { byId, t, withErrorDisplay } from './ui'
 
@@ -10,6 +11,7 @@ const list = byId('list')
 const search = byId<HTMLInputElement>('search')
 const accounts = byId<HTMLSelectElement>('account')
 let login: Login
+let account: string
 let latestRequest = 0
 
 function row(name: string, detail: string, action: () => Promise<unknown>) {
@@ -71,6 +73,7 @@ async function insertLink({ id }: Entry) {
     const { text } = await callApi<{ text: string }>(login, 'POST', 'letters/preview', { subject, files: [id], terms })
     const to = await recipientsOf(tab!)
     const { links } = await callApi<{ links: { link: string }[] }>(login, 'POST', `files/${id}/choose`, { ...terms, to })
+    await rememberUnsent(account, links[0]!.link)
     // The preview has a placeholder where the link belongs.
     const block = `\n${text.trim().replaceAll('https://…', () => links[0]!.link)}\n`
     const code =
@@ -98,6 +101,7 @@ void withErrorDisplay(async () => {
   accounts.hidden = logins.length < 2
   const refresh = () => {
     login = logins[accounts.selectedIndex]!
+    account = cloudAccounts[saved.indexOf(login)]!.id
     void withErrorDisplay(() => (search.value.trim() ? showSearchResults(search.value) : openFolder('top')))
   }
   accounts.onchange = refresh

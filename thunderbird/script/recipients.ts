@@ -1,11 +1,17 @@
 // The recipients of the message that is being written. The node needs them to restrict links in mail between colleagues.
 
-/** Returns the addresses in To, Cc and Bcc. It skips entries that are not addresses, such as an address book's list. */
-export async function recipientsOf(tab: Tab) {
-  const { to, cc, bcc } = await messenger.compose.getComposeDetails(tab.id)
-  const addresses = [...to, ...cc, ...bcc].map(entry => entry.match(/<([^<>]*)>\s*$/)?.[1] ?? entry.trim())
-  return [...new Set(addresses)].filter(address => /^[^\s@]+@[^\s@]+$/.test(address))
-}
+const entriesOf = ({ to, cc, bcc }: ComposeDetails) =>
+  [...to, ...cc, ...bcc].map(entry => entry.match(/<([^<>]*)>\s*$/)?.[1] ?? entry.trim())
+
+const isAddress = (entry: string) => /^[^\s@]+@[^\s@]+$/.test(entry)
+
+/** Returns the addresses in To, Cc and Bcc. */
+export const addressesOf = (details: ComposeDetails) => [...new Set(entriesOf(details))].filter(isAddress)
+
+/** Reports whether the recipients include a list from an address book. */
+export const hasList = (details: ComposeDetails) => !entriesOf(details).every(isAddress)
+
+export const recipientsOf = async (tab: Tab) => addressesOf(await messenger.compose.getComposeDetails(tab.id))
 
 /** Proxies commonly limit a URL to 8 KB. */
 const maxAddressesInUrl = 150

@@ -180,6 +180,7 @@ func TestThunderbirdFilelink(t *testing.T) {
 	}
 
 	f.checkInternalMail(existing)
+	f.checkLateRecipients(existing)
 
 	// The remaining steps share one message.
 	tb.Run(composeScript, asPlainText)
@@ -235,7 +236,7 @@ func (f *filelinkTest) checkInternalMail(content []byte) {
 	wantInternal := func(step string, count int) {
 		issued, err := f.cluster.Node(0).Admin().Links(f.ctx, api.LinksRequest{Account: f.user.Address})
 		must.OK(f.t, err)
-		internal := slices.DeleteFunc(issued.Links, func(l api.LinkStatus) bool { return !l.Internal })
+		internal := slices.DeleteFunc(issued.Links, func(l api.LinkStatus) bool { return !l.Verification })
 		if len(internal) != count {
 			f.t.Errorf("after %s: got %d links for colleagues, want %d", step, len(internal), count)
 		}
@@ -261,6 +262,25 @@ func (f *filelinkTest) checkInternalMail(content []byte) {
 		f.t.Errorf("an outsider in Bcc cannot open %s", link)
 	}
 	f.tb.Run(`compose().close(); await until(() => !compose())`)
+}
+
+// checkLateRecipients attaches a file before the message has the recipients with which it is sent.
+func (f *filelinkTest) checkLateRecipients(content []byte) {
+	for _, c := range []struct {
+		first, final string
+		isOpen       bool
+	}{{"", "bob@example.org", false}, {"bob@example.org", "anna@example.net", true}} {
+		f.tb.Run(composeScript, asHTML)
+		f.tb.Run(setRecipientsScript, c.first, "")
+		link := f.attach(content, metadataOnly)
+		f.tb.Run(setRecipientsScript, c.final, "")
+		f.tb.Run(sendScript, f.user.Password)
+		must.Value[testnet.ReceivedMessage](f.t)(f.cluster.Mail.Next(f.ctx, f.sent))
+		f.sent++
+		if isOpen := bytes.Equal(f.download(link), content); isOpen != c.isOpen {
+			f.t.Errorf("attached for %q and sent to %q: anyone can open the link: %t", c.first, c.final, isOpen)
+		}
+	}
 }
 
 // checkRemovalRevokesLink attaches an empty file, removes it, and waits until its link is denied.
