@@ -44,7 +44,7 @@ func TestLinkOfADraftOpensForItsFinalRecipients(t *testing.T) {
 	nodetest.WantEqual(t, "another user's link", driveapi.Status(addressDraft(dan, link.ID, dan.Address)), http.StatusNotFound)
 	named := must.Value[api.ShareResponse](t)(c.node.Admin().Share(t.Context(),
 		api.ShareRequest{Account: string(eva.ID), File: file, Terms: api.Terms{To: []string{bob.Address}, Verification: true}})).Links[0]
-	nodetest.WantEqual(t, "a link that is not a draft's", driveapi.Status(addressDraft(eva, named.ID, patAddress)), http.StatusBadRequest)
+	nodetest.WantEqual(t, "a link that is not a draft's", driveapi.Status(addressDraft(eva, named.ID, patAddress)), http.StatusUnprocessableEntity)
 }
 
 func TestRestoreKeepsTheRecipientsOfADraftsLink(t *testing.T) {

@@ -382,12 +382,12 @@ func TestRestoreKeepsTheAudienceOfInternalMail(t *testing.T) {
 		if _, err := n.LinkNotices.Decision(t.Context(), path.Base(page)); !errors.Is(err, linknotices.ErrNoticeExpired) {
 			t.Errorf("the successor used the leaver's notice: got %v", err)
 		}
-		c.wantNoCode(link, bobAddress, quinnAddress)
+		c.wantNoCode(link, bobAddress, carolAddress, quinnAddress)
 		c.wantNoCode(toList, bobAddress, "bob+tag@example.org")
 		if !slices.ContainsFunc(c.linksOfAnn(), func(l api.LinkStatus) bool { return l.ForwardedBy == bobAddress }) {
 			t.Error("no link names the leaver who passed it on")
 		}
-		for _, address := range []string{annAddress, carolAddress, patAddress} {
+		for address, link := range map[string]string{annAddress: link, carolAddress: toList, patAddress: link} {
 			must.OK(t, requestCode(t, n, link, address))
 			c.server.LastCode(t, address)
 		}

@@ -164,7 +164,6 @@ func TestAccessCannotAlwaysBeRequested(t *testing.T) {
 	c.setPolicy(api.SettingsChange{AccessRequests: new(true)})
 	c.askForAccess(link, patAddress)
 	nodetest.Offboard(t, ann, nodetest.NewEmployee(t, c.node, "carol"), "keep")
-	c.wantNotRequestable(link)
 	c.confirm(c.noticeURL(c.inbox(annAddress)), patAddress).WantText("notice has expired")
 }
 

@@ -55,7 +55,7 @@ func TestSuccessorIsToldOfALinkThatTheyMayNotTakeOver(t *testing.T) {
 	bob, eva := nodetest.NewEmployee(t, c.node, "bob"), nodetest.NewEmployee(t, c.node, "eva")
 	team := eva.NewSharedFolder("Tender")
 	eva.Save(team.ID, "offer.txt", "offer")
-	link := eva.NewLink(team.ID, api.Terms{To: []string{patAddress}})
+	link := eva.NewLink(team.ID, api.Terms{To: []string{patAddress}, Open: true})
 	must.Value[api.GroupStatus](t)(c.node.Admin().ChangeGroup(t.Context(), api.GroupRequest{Name: "Sales", Add: []string{eva.Address}}))
 	c.setPolicy(api.SettingsChange{PublicLinks: new("group:Sales")})
 

@@ -45,6 +45,7 @@ func TestLinksFollowDriveFiles(t *testing.T) {
 	shared := must.Value[api.ShareResponse](t)(n.Admin().Share(ctx, api.ShareRequest{
 		Account: string(id),
 		File:    plan.ID,
+		Terms:   api.Terms{To: []string{"guest@example.net"}, Open: true, Newest: true},
 	}))
 	link := shared.Links[0].Link
 	if got := nodetest.FetchLink(t, link); got != "first" {

@@ -151,6 +151,9 @@ func (o *observer) describeLinks() {
 				name = fmt.Sprintf("link to %s, upload only: %t", o.folders[g.Files[0].File], g.UploadOnly)
 			}
 			o.tree[fmt.Sprintf("%s of %s: %s, expires: %t", name, o.users[account], link.Name, !g.Expires.IsZero())] = true
+			if to, err := linkstate.Addressees(o.tx, g.SentMessage); !o.note(err) && len(to) > 0 {
+				o.tree[fmt.Sprintf("%s is for %s", name, to)] = true
+			}
 			if link.Name == linkstate.Open && !g.UploadOnly {
 				o.describeServed(&g, name)
 			}

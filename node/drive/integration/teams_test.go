@@ -14,9 +14,13 @@ import (
 	"github.com/valise-mail/valise/replication"
 )
 
-func wantInTrash(t *testing.T, e nodetest.Employee, want ...string) {
+func wantInTrash(t *testing.T, e nodetest.Employee, folder string, want ...string) {
 	t.Helper()
-	got := nodetest.ListNames(t, e.Client, string(drivetree.Trash))
+	var got []string
+	for entry, err := range e.Trash(t.Context(), folder) {
+		must.OK(t, err)
+		got = append(got, entry.Name)
+	}
 	if slices.Sort(got); !slices.Equal(got, want) {
 		t.Errorf("the trash of %s has %q, want %q", e.Address, got, want)
 	}
@@ -66,12 +70,12 @@ func TestUpgradeHidesOnlyTheOriginalsOfOldMoves(t *testing.T) {
 	deleteAsOldRelease(saveWithCopy(eve, "taken by an editor", api.DriveTop))
 	deleteAsOldRelease(ann.Save(team.ID, "deleted", "deleted").ID)
 	ann.Apply(api.DriveStep{Delete: saveWithCopy(ann, "copied and deleted since", board.ID)})
-	wantInTrash(t, bob, "copied and deleted since", "deleted", "moved by the manager", "taken by an editor")
+	wantInTrash(t, bob, team.ID, "copied and deleted since", "deleted", "moved by the manager", "taken by an editor")
 
 	nodetest.RepeatMigrations(t, n)
 	must.OK(t, n.Folders.Maintain(t.Context()))
-	wantInTrash(t, bob, "copied and deleted since", "deleted", "taken by an editor")
-	wantInTrash(t, ann, "copied and deleted since", "deleted", "moved by the manager", "taken by an editor")
+	wantInTrash(t, bob, team.ID, "copied and deleted since", "deleted", "taken by an editor")
+	wantInTrash(t, ann, team.ID, "copied and deleted since", "deleted", "moved by the manager", "taken by an editor")
 }
 
 func TestOldCursorShowsNothingFromARestriction(t *testing.T) {
