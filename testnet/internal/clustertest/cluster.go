@@ -23,6 +23,9 @@ import (
 // Timeout limits one cluster test. It is generous, because the machine may be busy.
 const Timeout = 3 * time.Minute
 
+// startedTimeout also covers tests that drive a browser, which can take minutes of CPU time.
+const startedTimeout = 4 * Timeout
+
 // ThreeNodesTwoSites is the usual value of testnet.Config.Sites.
 var ThreeNodesTwoSites = []string{"berlin", "berlin", "paris"}
 
@@ -32,11 +35,11 @@ func TwoReplicas(_ int, c *node.Config) {
 	c.Replication.Ack = 2    // write quorum
 }
 
-// Start starts a cluster, and closes it when the test ends. The context expires after Timeout. Nodes log warnings to
+// Start starts a cluster, and closes it when the test ends. The context expires after 12 minutes. Nodes log warnings to
 // the test's output, or everything if VALISE_TEST_LOG is set. Password hashes are cheap, unless c.Adjust changes that.
 func Start(t testing.TB, c testnet.Config) (*testnet.Cluster, context.Context) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), startedTimeout)
 	t.Cleanup(cancel)
 
 	level := slog.LevelWarn
