@@ -209,7 +209,7 @@ func (s *sharingModel) dropVersion() {
 	}
 	u := s.pickActor(mayManage, e)
 	number := s.versionNumbers(e)[index]
-	if s.outcome(s.right(u, e) == mayManage && s.seesVersion(u, e, number), s.clients[u].DeleteVersion(s.T.Context(), e.id, number)) {
+	if s.outcome(s.right(u, e) == mayManage, s.clients[u].DeleteVersion(s.T.Context(), e.id, number)) {
 		e.versions = slices.Delete(e.versions, index, index+1)
 	}
 }
