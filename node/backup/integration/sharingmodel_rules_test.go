@@ -564,7 +564,10 @@ func othersCanEdit(u *worldUser, e *worldEntry) bool {
 
 // follow makes a link live from a version on.
 func (f *linkedEntry) follow(number uint32) {
-	f.pinned, f.hasCause, f.wasUpdated, f.keptAs, f.liveSince, f.editors = false, false, false, "", number, nil
+	if f.pinned || f.liveSince == 0 {
+		f.liveSince = number
+	}
+	f.pinned, f.hasCause, f.wasUpdated, f.keptAs, f.editors = false, false, false, "", nil
 	if f.newest && othersCanEdit(f.link.sender, f.entry) {
 		f.editors = f.entry.outermost()
 	}

@@ -99,10 +99,12 @@ func UpdateLink(tx authz.ReadWriter, link authz.GrantID, id authz.FileID, choice
 		case err != nil:
 			return err
 		case choice.Live:
+			if granted.Mode != authz.Following {
+				granted.LiveSince = f.Newest
+			}
 			granted.Mode, granted.Newest = authz.Following, true
 			granted.Kept = nil
 			granted.Moves = 0
-			granted.LiveSince = f.Newest
 			save(tx, fileKey(id), f)
 			granted.Editors, err = otherEditors(tx, f.file(id), g.Account)
 			return err
@@ -284,6 +286,19 @@ func PinToNewest(tx authz.Reader, g *authz.Grant, granted *authz.GrantFile) erro
 		granted.Kept = newest.Root.Bytes()
 	}
 	return nil
+}
+
+// PinnedBySave returns the live links that would not follow a user's next save of a file.
+func PinnedBySave(tx authz.Reader, id authz.FileID, by drivetree.Actor) (links []authz.GrantID, _ error) {
+	f, err := loadFile(tx, id)
+	if err != nil {
+		return nil, err
+	}
+	pins, err := planPins(tx, f.file(id), &saving{by: by})
+	for _, p := range pins {
+		links = append(links, p.link)
+	}
+	return links, err
 }
 
 func planPins(tx authz.Reader, file File, s *saving) (pins []pin, _ error) {

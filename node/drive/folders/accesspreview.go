@@ -21,6 +21,7 @@ import (
 	"github.com/valise-mail/valise/node/drive/filerecords"
 	"github.com/valise-mail/valise/node/drive/membership"
 	"github.com/valise-mail/valise/node/links/audience"
+	"github.com/valise-mail/valise/node/links/linkstate"
 	"github.com/valise-mail/valise/replication"
 )
 
@@ -133,10 +134,10 @@ func (p *preview) run(a api.AccessAction) error {
 	switch {
 	case a.Upload:
 		p.change.Compare(nobody, current.OfNewContent())
-		if !e.Folder { // its members already have access
-			clear(p.change.Gained.Members)
-		}
 		p.change.AddKept(current)
+		if !e.Folder {
+			return p.narrowToNewVersion(e.ID)
+		}
 	case a.Request:
 		p.change.Compare(nobody, p.oldAudiences.OfUploads(current, e.Resource().ID))
 	case a.Link:
@@ -161,6 +162,16 @@ func (p *preview) run(a api.AccessAction) error {
 		})
 	}
 	return nil
+}
+
+// narrowToNewVersion removes the file's members from the gains, who already have access, and the links that the save would pin.
+func (p *preview) narrowToNewVersion(file authz.FileID) error {
+	clear(p.change.Gained.Members)
+	pinned, err := filerecords.PinnedBySave(p.before, file, drivetree.Actor{Account: p.before.view.Account, At: p.before.Now})
+	maps.DeleteFunc(p.change.Gained.Links, func(id authz.GrantID, l *audience.Link) bool {
+		return slices.Contains(pinned, id) && !linkstate.HasFolder(&l.Grant)
+	})
+	return err
 }
 
 func (p *preview) steps(steps []api.DriveStep) error {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/valise-mail/valise/authz"
+	"github.com/valise-mail/valise/internal/client/driveapi"
 	"github.com/valise-mail/valise/internal/testutil/must"
 	"github.com/valise-mail/valise/node/api"
 	"github.com/valise-mail/valise/node/drive/drivetree"
@@ -97,4 +98,30 @@ func TestOldCursorShowsNothingFromARestriction(t *testing.T) {
 	nodetest.WantEqual(t, "a member must list it again", changes(d.cat, ofCat).Anew, "")
 	d.ann.Save(d.salaries, "plan.txt", "final")
 	nodetest.WantEqual(t, "Bob's next changes", len(changes(d.bob, got.Cursor).Changes), 1)
+}
+
+func TestChoosingTheLatestAgainKeepsWhatALinkHasOffered(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann := nodetest.NewEmployee(t, n, "ann")
+	file := ann.Save("", "offer.txt", "first").ID
+	link := must.Value[api.ShareResponse](t)(n.Admin().Share(t.Context(), api.ShareRequest{Account: ann.Address, File: file})).Links[0]
+	ann.Save("", "offer.txt", "second")
+	ann.Save("", "offer.txt", "third")
+
+	must.Value[api.PutDone](t)(ann.UpdateMessage(t.Context(), file, link.ID, "", driveapi.LinkVersion{Live: true}))
+	must.Value[api.DriveEntry](t)(ann.Restore(t.Context(), file, 2))
+	nodetest.WantServed(t, link.Link, "second")
+}
+
+func TestPreviewOfASaveOmitsTheLinksThatItPins(t *testing.T) {
+	t.Parallel()
+	n := nodetest.New(t)
+	ann, bob := nodetest.NewEmployee(t, n, "ann"), nodetest.NewEmployee(t, n, "bob")
+	file := ann.Save("", "offer.txt", "first").ID
+	ann.NewLink(file, api.Terms{})
+	ann.ShareFile(file, bob, "write")
+
+	wantPreview(ann, api.AccessAction{ID: file, Upload: true}, "+link offer.txt")
+	wantPreview(bob, api.AccessAction{ID: file, Upload: true})
 }

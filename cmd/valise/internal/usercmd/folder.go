@@ -229,7 +229,7 @@ valise folder members Projects carl@example.org none`,
 		}
 		if removing {
 			fmt.Fprintln(c.Stderr,
-				"Links that this member sent keep working, without later changes. "+
+				"Links to files that this member sent keep working, without later changes. "+
 					`Use "valise folder links" to list or revoke them.`)
 		}
 		if resp.Restricted {
