@@ -166,7 +166,7 @@ func TestAnotherLinkIsASeparateAction(t *testing.T) {
 	}
 	u.waitUntil(`$('.share .access .item:first-child').textContent.includes('Password-protected')`)
 	u.Screenshot("access-settings")
-	u.click("css:.access .item:nth-child(2) button:last-child", "Revoke link")
+	u.click("css:.access .item:nth-child(2) > button:last-child", "Revoke link")
 	u.WaitForText("has been revoked")
 
 	// The remaining link does not serve this version.

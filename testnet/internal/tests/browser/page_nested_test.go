@@ -54,6 +54,8 @@ func TestPageSharesAndRestrictsASubfolder(t *testing.T) {
 		u.WaitForText("Only this folder's own members have access.")
 		u.click("Close")
 		u.command("Salaries", "Delete")
+		u.waitUntil(affected + `?.includes('cat@')`) // only the team above can open its trash
+		u.click("Delete")
 		u.waitForRows("Reviews")
 		u.visit("trash")
 		u.waitForRows("Salaries")
