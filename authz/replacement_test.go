@@ -3,6 +3,7 @@ package authz
 import (
 	"encoding/hex"
 	"testing"
+	"time"
 )
 
 // Delivered URLs depend on the hash, so it must never change.
@@ -39,5 +40,14 @@ func TestGoldenDraft(t *testing.T) {
 	var m SentMessage
 	if err := unmarshalFields([]byte("\xa1\x0e\xf5"), &m); err != nil || !m.IsDraft {
 		t.Errorf("read %+v, %v", m, err)
+	}
+}
+
+func TestGoldenAttachedUse(t *testing.T) {
+	t.Parallel()
+	encoded, err := Use{AttachedLast: time.Unix(1_800_000_000, 0)}.MarshalCBOR()
+	const want = "a10c1a6b49d200"
+	if got := hex.EncodeToString(encoded); err != nil || got != want {
+		t.Errorf("encoded as %s, want %s (%v)", got, want, err)
 	}
 }

@@ -11,6 +11,9 @@ import (
 // The bytes of these records must never change.
 func TestGoldenTeams(t *testing.T) {
 	t.Parallel()
+	if keys := string(lastTeamKey("d")) + " " + string(openedKey("d")); keys != "tFd tId" {
+		t.Errorf("the keys are %q", keys)
+	}
 	for _, c := range []struct {
 		stored    string
 		got, want any

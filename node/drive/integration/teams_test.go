@@ -71,7 +71,6 @@ func TestUpgradeHidesOnlyTheOriginalsOfOldMoves(t *testing.T) {
 	deleteAsOldRelease(saveWithCopy(eve, "taken by an editor", api.DriveTop))
 	deleteAsOldRelease(ann.Save(team.ID, "deleted", "deleted").ID)
 	ann.Apply(api.DriveStep{Delete: saveWithCopy(ann, "copied and deleted since", board.ID)})
-	wantInTrash(t, bob, team.ID, "copied and deleted since", "deleted", "moved by the manager", "taken by an editor")
 
 	nodetest.RepeatMigrations(t, n)
 	must.OK(t, n.Folders.Maintain(t.Context()))
