@@ -85,6 +85,9 @@ func (s *sharingModel) checkLinksOf(customer string) {
 		wrong = matching(s.sent, func(l *worldLink) bool {
 			isListed := slices.ContainsFunc(rows, func(row api.AccessRow) bool { return row.Link == l.id })
 			opens := slices.ContainsFunc(l.files, s.isOpen) && l.admits(visitor{l.password, customer})
+			if l.isRequest && !s.acceptsUploads(l) { // such as a leaver's
+				opens = false
+			}
 			return isListed != opens && (isListed || len(l.recipients) > 0) // the world does not know who got an open link
 		})
 		if len(wrong) == 0 {
