@@ -252,5 +252,6 @@ func checkedSurroundingsOf(tx authz.Reader, e drivetree.Entry, now time.Time) (s
 	if err != nil || links == 0 {
 		return surroundings{}, err
 	}
+	// ReadAll has read these folders and the index of their links with conflict detection, and a new link writes to that index.
 	return drivetree.ReadUnchecked(tx, func(tx authz.Reader) (surroundings, error) { return surroundingsOf(tx, e, now) })
 }

@@ -283,7 +283,7 @@ func (w *transferer) moveFile(b *drivetree.Backlog, e drivetree.Entry) (finished
 
 // beginFile gives a file to its new drive, ends the shares that do not move with it, and creates its leftover.
 func (w *transferer) beginFile(b *drivetree.Backlog, e drivetree.Entry, f fileRecord, path []string) error {
-	var brought uint32 // the versions that the user can take back, whoever has written them
+	var brought uint32 // the last version that the user can take back, regardless of its author
 	if age := b.At.Sub(f.BroughtAt); f.BroughtBy == b.By && age >= 0 && age < takeBackTime {
 		brought = f.BroughtVersion
 	}
